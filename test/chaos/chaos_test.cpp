@@ -1,6 +1,8 @@
-// Clients do all that one can do to leases while all that can go wrong does; the checker looks
-// whether what was promised was kept. And it has to find what is broken on purpose.
-#include "measures.hpp"
+// A Jepsen-style test. Clients run a random workload (workload.hpp) while nemeses inject faults
+// (nemesis.hpp). The parent process records a history (history.hpp), which the checker then
+// searches for violations (checker.hpp). The last case disables fencing to show that the checker
+// can fail.
+#include "metrics.hpp"
 #include "nemesis.hpp"
 #include "report.hpp"
 
@@ -13,9 +15,9 @@ using namespace chaos;
 
 namespace {
 
-std::int64_t number_from_environment(const char *name, std::int64_t without) {
+std::int64_t number_from_environment(const char *name, std::int64_t fallback) {
     const char *value = std::getenv(name);
-    return value != nullptr ? std::strtoll(value, nullptr, 10) : without;
+    return value != nullptr ? std::strtoll(value, nullptr, 10) : fallback;
 }
 
 std::uint64_t seed_from_environment() {
@@ -23,7 +25,7 @@ std::uint64_t seed_from_environment() {
 }
 
 std::set<std::string> all_nemeses() {
-    std::set<std::string> names = {"stop", "die"};
+    std::set<std::string> names = {"pause client", "kill client"};
     for (const auto &[name, nemesis] : nemeses())
         names.insert(name);
     if (!can_repack())
@@ -31,21 +33,21 @@ std::set<std::string> all_nemeses() {
     return names;
 }
 
-Plan plan_for(std::uint64_t seed) {
-    Plan plan;
-    plan.seed = seed;
-    plan.nemeses = all_nemeses();
-    return plan;
+Config config_for(std::uint64_t seed) {
+    Config config;
+    config.seed = seed;
+    config.nemeses = all_nemeses();
+    return config;
 }
 
-// What has to have gone wrong in all runs together, for them to show anything.
+// The test is meaningful only if each of these faults was injected in at least one run.
 std::vector<std::string> faults_missing_in(const Report &report) {
     std::vector<std::string> missing;
     for (const char *fault :
-         {"client killed", "client stopped", "client stopped in a transaction", "cancelled",
-          "terminated", "backend killed", "server stopped", "connection cut", "connection frozen",
-          "clock set back", "clock set forward", "broken", "purged", "purged in batches",
-          "old snapshot", "dumped", "row locked by hand"})
+         {"client killed", "client paused", "client paused in a transaction", "query cancelled",
+          "backend terminated", "backend killed", "server crashed", "connection cut",
+          "connection frozen", "clock set back", "clock set forward", "lease broken", "purged",
+          "purged in batches", "old snapshot", "pg_dump", "row locked"})
         if (report.count(fault) == 0)
             missing.emplace_back(fault);
     if (can_repack() && report.count("pg_repack") == 0)
@@ -53,13 +55,13 @@ std::vector<std::string> faults_missing_in(const Report &report) {
     return missing;
 }
 
-void run_and_check(const Plan &plan, Report &report) {
-    std::cout << "SEED=" << plan.seed << std::endl; // now: it may not come to its end
-    const Run run = chaos::run(plan);
+void run_and_check(const Config &config, Report &report) {
+    std::cout << "SEED=" << config.seed << std::endl; // flush now, in case the run never finishes
+    const Run run = chaos::run(config);
     const std::vector<Violation> violations = report.add(run);
     std::cout << "  " << violations.size() << " violations\n";
-    // Each is a failure of its own, so that the end of a log says which promise was broken.
-    for (const std::string &line : tell(plan, run, violations))
+    // Fail once per violation, so that the end of the log names the violated property.
+    for (const std::string &line : report_violations(config, run, violations))
         BOOST_ERROR(line);
 }
 
@@ -67,60 +69,60 @@ void run_and_check(const Plan &plan, Report &report) {
 
 BOOST_AUTO_TEST_SUITE(runs)
 
-// For as long as MINUTES says, in runs of a minute. Runs a little longer if on a slow machine
-// something did not go wrong by chance.
-BOOST_AUTO_TEST_CASE(what_is_promised_is_kept_under_chaos) {
+// Does MINUTES runs of about a minute each. A slow machine can miss a fault by chance, and then
+// gets up to three extra runs.
+BOOST_AUTO_TEST_CASE(all_properties_hold_under_all_nemeses) {
     const std::int64_t runs = number_from_environment("MINUTES", 1);
     const std::uint64_t seed = seed_from_environment();
     if (!can_repack())
-        std::cout << "!!! pg_repack IS NOT INSTALLED for this server: it is left out.\n";
+        std::cout << "!!! pg_repack IS NOT INSTALLED for this server: skipping its nemesis.\n";
     Report report;
     for (std::int64_t i = 0; i < runs || (i < runs + 3 && !faults_missing_in(report).empty());
          i++) {
-        run_and_check(plan_for(seed + i), report);
+        run_and_check(config_for(seed + i), report);
     }
-    std::cout << report.in_words() << std::flush;
+    std::cout << report.summary() << std::flush;
 
     BOOST_TEST(report.takeovers() > 20);
     for (const std::string &fault : faults_missing_in(report))
-        BOOST_ERROR("did not happen: " + fault);
+        BOOST_ERROR("fault was never injected: " + fault);
 }
 
-BOOST_AUTO_TEST_CASE(with_a_recovery_period_no_crash_gives_a_lease_two_holders) {
+BOOST_AUTO_TEST_CASE(recovery_period_preserves_mutual_exclusion_across_crashes) {
     const std::int64_t runs = number_from_environment("MINUTES", 1);
-    const char *crash = "server stopped after a grant";
-    Plan plan;
-    plan.seed = seed_from_environment();
-    with_recovery_grace(plan);
+    const char *crash = "server crashed after a grant";
+    Config config;
+    config.seed = seed_from_environment();
+    with_recovery_grace(config);
     Report report;
     for (std::int64_t i = 0; i < runs || (i < runs + 3 && report.count(crash) == 0);
-         i++, plan.seed++)
-        run_and_check(plan, report);
-    std::cout << report.in_words() << std::flush;
+         i++, config.seed++)
+        run_and_check(config, report);
+    std::cout << report.summary() << std::flush;
     BOOST_TEST(report.count(crash) > 0);
 }
 
-BOOST_AUTO_TEST_CASE(without_the_fence_the_checker_finds_what_is_written_too_late) {
-    Plan plan;
-    plan.seed = seed_from_environment();
-    plan.fenced = false;
-    plan.nemeses = {"stop"};
-    plan.haste = 4;
-    plan.calm = 0;
-    plan.chaos = 5 * second;
-    plan.healing = 0;
-    std::cout << "without the fence, SEED=" << plan.seed << std::endl;
+BOOST_AUTO_TEST_CASE(checker_finds_stale_writes_without_the_fence) {
+    Config config;
+    config.seed = seed_from_environment();
+    config.fenced = false;
+    config.nemeses = {"pause client"};
+    config.fault_rate = 4;
+    config.baseline = 0;
+    config.chaos = 5 * second;
+    config.healing = 0;
+    std::cout << "without the fence, SEED=" << config.seed << std::endl;
     Report report;
-    std::map<Promise, int> counts = count_by_promise(report.add(chaos::run(plan)));
-    std::cout << report.in_words();
+    std::map<Property, int> counts = count_by_property(report.add(chaos::run(config)));
+    std::cout << report.summary();
 
-    BOOST_TEST(counts[Promise::writes_in_order] > 0);
-    // Those are the fence's business only.
-    for (const Promise promise :
-         {Promise::one_holder, Promise::expired_is_lost, Promise::holder_is_told_so,
-          Promise::tokens_rise, Promise::own_token, Promise::nothing_lost,
-          Promise::nothing_surprising})
-        BOOST_TEST(counts[promise] == 0, name_of(promise));
+    BOOST_TEST(counts[Property::writes_in_order] > 0);
+    // These properties do not depend on the fence.
+    for (const Property property :
+         {Property::mutual_exclusion, Property::no_resurrection, Property::no_false_denial,
+          Property::monotonic_tokens, Property::writer_owns_token, Property::writes_exactly_once,
+          Property::no_unexpected_errors})
+        BOOST_TEST(counts[property] == 0, name_of(property));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

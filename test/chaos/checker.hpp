@@ -1,4 +1,4 @@
-// Whether a history keeps what lease promises. Pure: no server, no clock.
+// The checker finds the violations in a history. It is a pure function, without a server or clock.
 #ifndef LEASE_CHAOS_CHECKER_HPP
 #define LEASE_CHAOS_CHECKER_HPP
 
@@ -10,37 +10,36 @@
 
 namespace chaos {
 
-enum class Promise {
-    one_holder,         // none begins before the one before it has ended, none lives on beside it
-    expired_is_lost,    // what has run out or was released is not live again
-    all_or_none,        // the holder was told so when it got the lease
-    holder_is_told_so,  // the holder is not told the contrary
-    kept_free,          // no owner gets a lease that is cooling
-    tokens_rise,        // from tenure to tenure
-    fence_holds,        // a fenced transaction commits before the next tenure begins
-    own_token,          // a writer has been granted that token
-    writes_in_order,    // tokens of writes never go down
-    no_lost_update,     // a writer has read what earlier tenures wrote
-    nothing_lost,       // what was acknowledged is there, once; what was rolled back is not
-    losing_is_free,     // a losing try leaves no lock and no transaction ID
-    free_is_granted,    // a try gets a lease that no other contender uses
-    progress,           // when nothing goes wrong any more, every lease is granted again
-    queue_first,        // no try overtakes a waiting session
-    prompt,             // a released lease goes to a waiting session at once
-    nothing_surprising, // no error that should not be
+enum class Property {
+    mutual_exclusion,         // tenures of a lease never overlap
+    no_resurrection,          // an expired or released tenure is never live again
+    all_or_none,              // an owner holds only what an acquisition returned to it
+    no_false_denial,          // a live tenure is never reported as ended
+    cooling_respected,        // no owner gets a lease that is cooling
+    monotonic_tokens,         // each tenure has a larger token than the previous one
+    fence_holds,              // a fenced transaction commits before the next tenure begins
+    writer_owns_token,        // a write carries a token granted to its writer
+    writes_in_order,          // the tokens of writes never decrease
+    no_lost_update,           // a writer has seen all writes of earlier tenures
+    writes_exactly_once,      // acknowledged writes appear once, aborted writes never
+    denied_try_is_free,       // a denied try leaves no lock and uses no XID
+    uncontended_try_succeeds, // a try gets a lease that no other contender uses
+    liveness,                 // every lease is granted again after the faults stop
+    queue_fairness,           // no try overtakes a waiter
+    prompt_wakeup,            // a waiter gets a released lease immediately
+    no_unexpected_errors,
 };
 
-const char *name_of(Promise promise);
+const char *name_of(Property property);
 
 struct Violation {
-    Promise promise;
-    std::string what;
+    Property property;
+    std::string description;
 };
 
 std::vector<Violation> check(const History &history);
 
-// How often each promise was broken.
-std::map<Promise, int> count_by_promise(const std::vector<Violation> &violations);
+std::map<Property, int> count_by_property(const std::vector<Violation> &violations);
 
 } // namespace chaos
 

@@ -1,4 +1,4 @@
-// The entry point of the chaos: one program for all files of this directory.
+// The entry point of the test program, which links all files in this directory.
 #define BOOST_TEST_MODULE chaos
 #include <boost/test/unit_test.hpp>
 

@@ -1,6 +1,6 @@
 #include "nemesis.hpp"
 
-#include "caller.hpp"
+#include "client.hpp"
 #include "text.hpp"
 
 #include <csignal>
@@ -11,154 +11,159 @@ namespace chaos {
 
 namespace {
 
-// The process of one session, by its application or type; 0: there is none.
-int some_process(Haunt &haunt, Session &session, const std::string &which) {
-    const Answer answer = session.must("SELECT pid FROM pg_stat_activity WHERE " + which);
-    return answer.rows.empty() ? 0 : std::stoi(*haunt.dice.one_of(answer.rows)[0]);
+// Returns the PID of a random backend that matches `condition`, or 0 if none does.
+int random_backend(NemesisContext &context, Session &session, const std::string &condition) {
+    const Response response =
+        session.query_or_throw("SELECT pid FROM pg_stat_activity WHERE " + condition);
+    return response.rows.empty() ? 0 : std::stoi(*context.rng.one_of(response.rows)[0]);
 }
 
 constexpr const char *clients = "application_name = 'client'";
 
-void cancel(Haunt &haunt) {
-    haunt.pause(0, 300 * millisecond);
-    Session session = own_session();
-    if (const int pid = some_process(haunt, session, clients); pid != 0)
-        haunt.run(session, text("SELECT pg_cancel_backend(", pid, ")"), "cancelled");
+void cancel(NemesisContext &context) {
+    context.delay(0, 300 * millisecond);
+    Session session = nemesis_session();
+    if (const int pid = random_backend(context, session, clients); pid != 0)
+        context.run(session, text("SELECT pg_cancel_backend(", pid, ")"), "query cancelled");
 }
 
-void terminate(Haunt &haunt) {
-    haunt.pause(0, 800 * millisecond);
-    Session session = own_session();
-    const bool keeper = haunt.dice.one_in(4);
+void terminate(NemesisContext &context) {
+    context.delay(0, 800 * millisecond);
+    Session session = nemesis_session();
+    const bool keeper = context.rng.one_in(4);
     const int pid =
-        some_process(haunt, session, keeper ? "backend_type = 'lease keeper'" : clients);
+        random_backend(context, session, keeper ? "backend_type = 'lease keeper'" : clients);
     if (pid != 0)
-        haunt.run(session, text("SELECT pg_terminate_backend(", pid, ")"),
-                  keeper ? "keeper terminated" : "terminated");
+        context.run(session, text("SELECT pg_terminate_backend(", pid, ")"),
+                    keeper ? "keeper terminated" : "backend terminated");
 }
 
-void pause_before_crash(Haunt &haunt) {
-    haunt.pause(2 * second, 8 * second);
-    while (haunt.shared.crashes_wait)
-        haunt.pause(0, 20 * millisecond);
+void delay_crash(NemesisContext &context) {
+    context.delay(2 * second, 8 * second);
+    while (context.shared.crashes_suspended)
+        context.delay(0, 20 * millisecond);
 }
 
-// Tells of the crash that `work` makes before it, too: it may not come to tell of it after.
-template <typename Work> void tell_of_crash(const Teller &teller, Work work) {
+// Records an open-ended crash first, because this process may never get to record its end.
+template <typename Inject> void record_crash(const EventWriter &events, Inject inject) {
     Span when{now(), never};
-    teller.tell(Message::crash(when));
-    work();
+    events.emit(Event::crash(when));
+    inject();
     when.to = now();
-    teller.tell(Message::crash(when));
+    events.emit(Event::crash(when));
 }
 
-// The server ends all sessions then, and recovers: once it has seen that the process is gone.
-void kill_backend(Haunt &haunt) {
-    pause_before_crash(haunt);
-    Session session = own_session();
-    const int pid = some_process(haunt, session, clients);
+// Once the postmaster notices the dead backend, it terminates all sessions and runs crash recovery.
+void kill_backend(NemesisContext &context) {
+    delay_crash(context);
+    Session session = nemesis_session();
+    const int pid = random_backend(context, session, clients);
     if (pid == 0)
         return;
-    tell_of_crash(haunt.teller, [pid] {
+    record_crash(context.events, [pid] {
         while (kill(pid, SIGKILL) == 0)
             sleep_for(millisecond);
-        connect_patiently("application_name=nemesis");
+        connect_with_retry("application_name=nemesis");
     });
-    haunt.teller.fault("backend killed");
+    context.events.fault("backend killed");
 }
 
-void crash(Haunt &haunt) {
-    pause_before_crash(haunt);
-    tell_of_crash(haunt.teller, crash_server);
-    haunt.teller.fault("server stopped");
+void crash(NemesisContext &context) {
+    delay_crash(context);
+    record_crash(context.events, crash_server);
+    context.events.fault("server crashed");
 }
 
-void shift_clock(Haunt &haunt) {
-    haunt.pause(0, 600 * millisecond);
-    Shift shift;
-    const Usec most = haunt.plan.longest_ttl * 2;
-    shift.offset = haunt.dice.one_in(3) ? 0 : haunt.between(-most, most);
-    const Usec before = haunt.shared.clock_offset;
-    shift.from = now();
-    haunt.shared.clock_offset = shift.offset;
-    shift.to = now();
-    haunt.teller.tell(shift);
-    haunt.teller.fault(shift.offset > before ? "clock set forward" : "clock set back");
+void jump_clock(NemesisContext &context) {
+    context.delay(0, 600 * millisecond);
+    ClockJump jump;
+    const Usec max_offset = context.config.max_ttl * 2;
+    jump.offset = context.rng.one_in(3) ? 0 : context.between(-max_offset, max_offset);
+    const Usec before = context.shared.clock_offset;
+    jump.from = now();
+    context.shared.clock_offset = jump.offset;
+    jump.to = now();
+    context.events.emit(jump);
+    context.events.fault(jump.offset > before ? "clock set forward" : "clock set back");
 }
 
-void break_lease(Haunt &haunt) {
-    haunt.pause(0, 500 * millisecond);
-    Session session = own_session();
+void break_lease(NemesisContext &context) {
+    context.delay(0, 500 * millisecond);
+    Session session = nemesis_session();
     static std::int64_t last_id = 0;
     Operation operation;
-    operation.kind = Kind::broken;
-    operation.lease = static_cast<int>(haunt.between(0, haunt.plan.leases - 1));
+    operation.kind = Kind::break_lease;
+    operation.lease = static_cast<int>(context.between(0, context.config.leases - 1));
     operation.id = ++last_id;
-    operation.asked = now();
-    haunt.teller.tell(operation);
-    const Answer answer = session.ask("SELECT lease_break($1)", {name_of_lease(operation.lease)});
-    // Its connection is a direct one: if that is gone, so is its process.
-    operation.answered = now();
-    if (!answer.lost)
-        operation.outcome = !answer.ok()            ? Outcome::failed
-                            : answer.value() == "t" ? Outcome::yes
-                                                    : Outcome::no;
-    haunt.teller.tell(operation);
-    haunt.teller.fault("broken");
+    operation.invoked = now();
+    context.events.emit(operation);
+    const Response response =
+        session.query("SELECT lease_break($1)", {name_of_lease(operation.lease)});
+    // This connection bypasses the proxy, so if it is lost, the backend has exited, and the break
+    // cannot take effect later.
+    operation.completed = now();
+    if (!response.lost)
+        operation.outcome = !response.ok()            ? Outcome::failed
+                            : response.value() == "t" ? Outcome::ok
+                                                      : Outcome::denied;
+    context.events.emit(operation);
+    context.events.fault("lease broken");
 }
 
-void dump(Haunt &haunt) {
-    haunt.pause(second, 4 * second);
+void dump(NemesisContext &context) {
+    context.delay(second, 4 * second);
     const std::string command = std::string(std::getenv("BINDIR")) + "/pg_dump >/dev/null 2>&1";
     if (std::system(command.c_str()) == 0)
-        haunt.teller.fault("dumped");
+        context.events.fault("pg_dump");
 }
 
-void hold_snapshot(Haunt &haunt) {
-    Session session = own_session();
-    session.must("BEGIN ISOLATION LEVEL REPEATABLE READ");
-    haunt.run(session, "SELECT count(*) FROM dist_lock", "old snapshot");
-    haunt.pause(100 * millisecond, 2 * second);
-    haunt.run(session, "COMMIT");
-    haunt.pause(0, second);
+void hold_snapshot(NemesisContext &context) {
+    Session session = nemesis_session();
+    session.query_or_throw("BEGIN ISOLATION LEVEL REPEATABLE READ");
+    context.run(session, "SELECT count(*) FROM dist_lock", "old snapshot");
+    context.delay(100 * millisecond, 2 * second);
+    context.run(session, "COMMIT");
+    context.delay(0, second);
 }
 
-void lock_rows(Haunt &haunt) {
+void lock_rows(NemesisContext &context) {
     static const std::vector<std::string> strengths = {"UPDATE", "NO KEY UPDATE", "SHARE",
                                                        "KEY SHARE"};
-    haunt.pause(0, 400 * millisecond);
-    Session session = own_session();
-    session.must("BEGIN");
-    haunt.run(session,
-              text("SELECT FROM dist_lock WHERE name = '",
-                   name_of_lease(static_cast<int>(haunt.between(0, haunt.plan.leases - 1))),
-                   "' FOR ", haunt.dice.one_of(strengths)),
-              "row locked by hand");
-    haunt.pause(0, 300 * millisecond);
-    haunt.run(session, haunt.dice.one_in(2) ? "COMMIT" : "ROLLBACK");
+    context.delay(0, 400 * millisecond);
+    Session session = nemesis_session();
+    session.query_or_throw("BEGIN");
+    context.run(session,
+                text("SELECT FROM dist_lock WHERE name = '",
+                     name_of_lease(static_cast<int>(context.between(0, context.config.leases - 1))),
+                     "' FOR ", context.rng.one_of(strengths)),
+                "row locked");
+    context.delay(0, 300 * millisecond);
+    context.run(session, context.rng.one_in(2) ? "COMMIT" : "ROLLBACK");
 }
 
-// A second time is old enough: their clients end them sooner.
-void end_prepared(Haunt &haunt) {
+// A prepared transaction seen in two consecutive polls counts as orphaned, because clients finish
+// theirs sooner.
+void resolve_orphans(NemesisContext &context) {
     static std::set<std::string> seen;
     sleep_for(500 * millisecond);
-    Session session = own_session();
-    std::set<std::string> there;
-    for (const auto &row : session.must("SELECT gid FROM pg_prepared_xacts").rows) {
+    Session session = nemesis_session();
+    std::set<std::string> current;
+    for (const auto &row : session.query_or_throw("SELECT gid FROM pg_prepared_xacts").rows) {
         const std::string &gid = *row[0];
-        there.insert(gid);
+        current.insert(gid);
         if (seen.count(gid) != 0)
-            haunt.run(session,
-                      text(haunt.dice.one_in(2) ? "COMMIT" : "ROLLBACK", " PREPARED '", gid, "'"),
-                      "prepared transaction ended by somebody else");
+            context.run(
+                session,
+                text(context.rng.one_in(2) ? "COMMIT" : "ROLLBACK", " PREPARED '", gid, "'"),
+                "orphaned prepared transaction resolved");
     }
-    seen = there;
+    seen = current;
 }
 
-// It may find the server away, or the chaos over.
-void attempt(Nemesis nemesis, Haunt &haunt) {
+// A nemesis throws if the server is down or the chaos phase has ended. Neither is a failure.
+void try_inject(Nemesis nemesis, NemesisContext &context) {
     try {
-        nemesis(haunt);
+        nemesis(context);
     } catch (const std::runtime_error &) {
         sleep_for(100 * millisecond);
     }
@@ -166,29 +171,31 @@ void attempt(Nemesis nemesis, Haunt &haunt) {
 
 } // namespace
 
-// A statement ends before `Session::answer_timeout` does, so that none goes on without its nemesis.
-Session own_session() {
+// The timeouts are below Session::response_timeout, so that no statement keeps running after its
+// nemesis has given up on it.
+Session nemesis_session() {
     return Session("application_name=nemesis "
                    "options='-c lock_timeout=2s -c statement_timeout=10s'");
 }
 
-void Haunt::pause(Usec low, Usec high) {
-    for (const Usec until = now() + between(low, high) / plan.haste; now() < until;) {
+void NemesisContext::delay(Usec low, Usec high) {
+    for (const Usec until = now() + between(low, high) / config.fault_rate; now() < until;) {
         sleep_for(std::min(until - now(), 20 * millisecond));
         if (shared.phase != Phase::chaos)
-            throw std::runtime_error("it is over");
+            throw std::runtime_error("the chaos phase has ended");
     }
 }
 
-bool Haunt::run(Session &session, const std::string &sql, const std::string &fault) const {
-    const Answer answer = session.ask(sql);
-    if (answer.lost)
-        throw std::runtime_error(answer.message);
-    if (answer.ok() && !fault.empty())
-        teller.fault(fault);
-    if (!answer.ok() && !is_expected(answer.state))
-        teller.tell(Message::Type::surprise, answer.state + " " + answer.message + " after " + sql);
-    return answer.ok();
+bool NemesisContext::run(Session &session, const std::string &sql, const std::string &fault) const {
+    const Response response = session.query(sql);
+    if (response.lost)
+        throw std::runtime_error(response.message);
+    if (response.ok() && !fault.empty())
+        events.fault(fault);
+    if (!response.ok() && !is_expected(response.sqlstate))
+        events.emit(Event::Type::unexpected_error,
+                    response.sqlstate + " " + response.message + " after " + sql);
+    return response.ok();
 }
 
 const std::map<std::string, Nemesis> &nemeses() {
@@ -196,32 +203,32 @@ const std::map<std::string, Nemesis> &nemeses() {
                                                        {"terminate", terminate},
                                                        {"kill", kill_backend},
                                                        {"crash", crash},
-                                                       {"clock", shift_clock},
+                                                       {"clock", jump_clock},
                                                        {"vacuum", vacuum},
-                                                       {"ddl", alter},
-                                                       {"move", move},
+                                                       {"ddl", run_ddl},
+                                                       {"move", move_rows},
                                                        {"purge", purge},
                                                        {"repack", repack},
                                                        {"break", break_lease},
                                                        {"dump", dump},
                                                        {"snapshot", hold_snapshot},
                                                        {"row locks", lock_rows},
-                                                       {"relay", relay}};
+                                                       {"proxy", proxy}};
     return all;
 }
 
-void be_nemesis(Nemesis nemesis, Haunt &haunt) {
+void run_nemesis(Nemesis nemesis, NemesisContext &context) {
     for (;;) {
-        if (haunt.shared.phase == Phase::chaos)
-            attempt(nemesis, haunt);
+        if (context.shared.phase == Phase::chaos)
+            try_inject(nemesis, context);
         else
             sleep_for(20 * millisecond);
     }
 }
 
-void be_heir(Haunt &haunt) {
+void run_orphan_resolver(NemesisContext &context) {
     for (;;)
-        attempt(end_prepared, haunt);
+        try_inject(resolve_orphans, context);
 }
 
 } // namespace chaos

@@ -1,54 +1,56 @@
-// What goes wrong, each in a process of its own, while the phase is chaos. The process does one
-// thing, tells what it was, and does the next one a random time later. (Clients are stopped and
-// killed by their parent, see cast.hpp.)
+// The nemeses, each of which runs in its own process. During the chaos phase, a nemesis repeatedly
+// waits for a random time, injects a fault and records it. Clients are paused and killed by the
+// parent process instead: see processes.hpp.
 #ifndef LEASE_CHAOS_NEMESIS_HPP
 #define LEASE_CHAOS_NEMESIS_HPP
 
-#include "plan.hpp"
+#include "config.hpp"
+#include "events.hpp"
 #include "server.hpp"
-#include "telling.hpp"
 
 #include <map>
 #include <string>
 
 namespace chaos {
 
-struct Haunt {
-    const Plan &plan;
-    Shared &shared;
-    const Teller &teller;
-    Dice dice;
+struct NemesisContext {
+    const Config &config;
+    SharedState &shared;
+    const EventWriter &events;
+    Random rng;
 
-    Usec between(Usec low, Usec high) { return dice.between(low, high); }
-    // For some time; throws if the chaos is over by then.
-    void pause(Usec low, Usec high);
-    // Over a connection of its own. An error is no fault, and none of its business.
+    Usec between(Usec low, Usec high) { return rng.between(low, high); }
+    // Sleeps for a random time, divided by the fault rate. Throws if the chaos phase ends
+    // meanwhile.
+    void delay(Usec low, Usec high);
+    // Runs `sql`, and records `fault` only if it succeeds. Returns false on an error, which is
+    // reported only if it is unexpected. Throws if the connection is lost.
     bool run(Session &session, const std::string &sql, const std::string &fault = "") const;
 };
 
-// A connection to the server itself. Throws std::runtime_error if the server is away.
-Session own_session();
+// Connects directly, bypassing the proxy. Throws std::runtime_error if the server is down.
+Session nemesis_session();
 
-// One thing that it does; throws std::runtime_error if the server is away or the chaos is over.
-using Nemesis = void (*)(Haunt &);
+// Injects one fault. Throws std::runtime_error if the server is down or the chaos phase has ended.
+using Nemesis = void (*)(NemesisContext &);
 const std::map<std::string, Nemesis> &nemeses();
 
-[[noreturn]] void be_nemesis(Nemesis nemesis, Haunt &haunt);
+[[noreturn]] void run_nemesis(Nemesis nemesis, NemesisContext &context);
 
-// Upkeep of the table (upkeep.cpp)
-void vacuum(Haunt &haunt);
-void alter(Haunt &haunt);
-void move(Haunt &haunt);
-void purge(Haunt &haunt);
-void repack(Haunt &haunt);
-// Whether there is a pg_repack for this server.
+// Table maintenance, in nemesis_maintenance.cpp.
+void vacuum(NemesisContext &context);
+void run_ddl(NemesisContext &context);
+void move_rows(NemesisContext &context);
+void purge(NemesisContext &context);
+void repack(NemesisContext &context);
+// Returns true if pg_repack is installed for this server.
 bool can_repack();
 
-// Connections that are cut and frozen: clients come to a socket in $PGHOST/relay.
-void relay(Haunt &haunt);
+// Cuts and freezes the connections that clients make through the socket in $PGHOST/proxy.
+void proxy(NemesisContext &context);
 
-// Ends what clients leave prepared, for good or not; when the chaos is over, too.
-[[noreturn]] void be_heir(Haunt &haunt);
+// Randomly commits or rolls back orphaned prepared transactions, even after the chaos phase.
+[[noreturn]] void run_orphan_resolver(NemesisContext &context);
 
 } // namespace chaos
 

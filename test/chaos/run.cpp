@@ -1,10 +1,10 @@
 #include "run.hpp"
 
-#include "cast.hpp"
-#include "client.hpp"
+#include "processes.hpp"
 #include "server.hpp"
 #include "tenures.hpp"
 #include "text.hpp"
+#include "workload.hpp"
 
 #include <algorithm>
 #include <cstdlib>
@@ -21,219 +21,218 @@ public:
             last_grants_[lease] = 0;
     }
 
-    void note(const Message &message) {
+    void record(const Event &event) {
         History &history = run_.history;
-        switch (message.type) {
-        case Message::Type::operation:
-            note_latest(history.operations, operations_, message.operation);
-            note_grant(message.operation);
+        switch (event.type) {
+        case Event::Type::operation:
+            upsert(history.operations, operations_, event.operation);
+            record_grant(event.operation);
             break;
-        case Message::Type::transaction:
-            note_latest(history.transactions, transactions_, message.transaction);
+        case Event::Type::transaction:
+            upsert(history.transactions, transactions_, event.transaction);
             break;
-        case Message::Type::shift:
-            history.shifts.push_back(message.shift);
+        case Event::Type::clock_jump:
+            history.clock_jumps.push_back(event.jump);
             break;
-        case Message::Type::crash:
-            note_crash({message.shift.from, message.shift.to});
+        case Event::Type::crash:
+            record_crash({event.jump.from, event.jump.to});
             break;
-        case Message::Type::fault:
-            run_.faults[message.text]++;
+        case Event::Type::fault:
+            run_.faults[event.text]++;
             break;
-        case Message::Type::surprise:
-            history.surprises.emplace_back(message.text);
+        case Event::Type::unexpected_error:
+            history.unexpected_errors.emplace_back(event.text);
             break;
-        case Message::Type::leftover:
-            history.leftovers.emplace_back(message.text);
+        case Event::Type::leaked_lock:
+            history.leaked_locks.emplace_back(event.text);
             break;
-        case Message::Type::id:
-            history.ids.emplace_back(message.text);
+        case Event::Type::wasted_xid:
+            history.wasted_xids.emplace_back(event.text);
             break;
-        case Message::Type::refusal:
-            history.refusals.push_back({message.shift.from, message.shift.to});
+        case Event::Type::uncontended_denial:
+            history.uncontended_denials.push_back({event.jump.from, event.jump.to});
             break;
         }
     }
 
-    // Whether every lease has been granted since.
-    bool all_granted_since(Usec moment) const {
+    bool all_granted_since(Usec time) const {
         return std::all_of(last_grants_.begin(), last_grants_.end(),
-                           [moment](const auto &grant) { return grant.second >= moment; });
+                           [time](const auto &grant) { return grant.second >= time; });
     }
 
 private:
-    using Places = std::map<std::pair<int, std::int64_t>, std::size_t>;
+    using Index = std::map<std::pair<int, std::int64_t>, std::size_t>;
 
-    template <typename Thing>
-    static void note_latest(std::vector<Thing> &things, Places &places, const Thing &thing) {
-        const auto [place, fresh] = places.try_emplace({thing.contender, thing.id}, things.size());
-        if (fresh)
-            things.push_back(thing);
+    template <typename Entry>
+    static void upsert(std::vector<Entry> &entries, Index &index, const Entry &entry) {
+        const auto [position, inserted] =
+            index.try_emplace({entry.contender, entry.id}, entries.size());
+        if (inserted)
+            entries.push_back(entry);
         else
-            things[place->second] = thing;
+            entries[position->second] = entry;
     }
 
-    void note_crash(Span when) {
-        for (Span &one : run_.history.crashes)
-            if (one.from == when.from) {
-                one.to = when.to;
+    void record_crash(Span when) {
+        for (Span &crash : run_.history.crashes)
+            if (crash.from == when.from) {
+                crash.to = when.to;
                 return;
             }
         run_.history.crashes.push_back(when);
     }
 
-    void note_grant(const Operation &operation) {
-        if (operation.outcome != Outcome::yes || !is_take(operation.kind))
+    void record_grant(const Operation &operation) {
+        if (operation.outcome != Outcome::ok || !is_acquisition(operation.kind))
             return;
         if (operation.transaction == 0)
-            last_grants_[operation.lease] = operation.answered;
+            last_grants_[operation.lease] = operation.completed;
         if (last_grant_ != 0)
-            run_.longest_pause = std::max(run_.longest_pause, operation.answered - last_grant_);
-        last_grant_ = std::max(last_grant_, operation.answered);
+            run_.longest_grant_gap =
+                std::max(run_.longest_grant_gap, operation.completed - last_grant_);
+        last_grant_ = std::max(last_grant_, operation.completed);
     }
 
     Run &run_;
-    Places operations_;
-    Places transactions_;
+    Index operations_;
+    Index transactions_;
     Usec last_grant_ = 0;
-    std::map<int, Usec> last_grants_; // for sure, of each lease
+    std::map<int, Usec> last_grants_; // the last definite grant of each lease
 };
 
-Shared &begin_sharing() {
-    Shared &shared = *Shared::map(shared_file());
-    shared.phase = Phase::calm;
+SharedState &reset_shared_state() {
+    SharedState &shared = *SharedState::map(shared_file());
+    shared.phase = Phase::baseline;
     shared.clock_offset = 0;
-    shared.contenders = 0;
-    shared.table_is_changed = false;
-    shared.crashes_wait = false;
+    shared.last_contender = 0;
+    shared.ddl_locked = false;
+    shared.crashes_suspended = false;
     return shared;
 }
 
-class Stage {
+class Runner {
 public:
-    Stage(const Plan &plan, Run &run, Shared &shared)
-        : run_(run), shared_(shared), recorder_(run), cast_(plan, shared) {}
+    Runner(const Config &config, Run &run, SharedState &shared)
+        : run_(run), shared_(shared), recorder_(run), processes_(config, shared) {}
 
-    // Nothing goes wrong yet.
-    void begin(Usec length) {
+    void run_baseline(Usec duration) {
         const Usec from = now();
-        steps(from + length, false);
-        run_.history.calm = {from, now()};
+        step_until(from + duration, false);
+        run_.history.baseline = {from, now()};
     }
 
-    void hurt(Usec length) {
+    void run_chaos(Usec duration) {
         shared_.phase = Phase::chaos;
-        cast_.start_nemeses();
-        steps(now() + length, true);
-        // A nemesis may be in the middle of something that it has to tell, or to mend.
+        processes_.start_nemeses();
+        step_until(now() + duration, true);
+        // Give the nemeses time to record or clean up any fault in progress.
         shared_.phase = Phase::healing;
-        steps(now() + 3 * second, false);
-        Shift back{now(), never, 0};
+        step_until(now() + 3 * second, false);
+        ClockJump reset{now(), never, 0};
         shared_.clock_offset = 0;
-        back.to = now();
-        run_.history.shifts.push_back(back);
+        reset.to = now();
+        run_.history.clock_jumps.push_back(reset);
     }
 
-    // Nothing goes wrong any more.
-    void heal(Usec length) {
+    void run_healing(Usec duration) {
         const Usec from = now();
-        while (now() < from + length && !recorder_.all_granted_since(from))
+        while (now() < from + duration && !recorder_.all_granted_since(from))
             step(false);
         run_.history.healing = {from, now()};
     }
 
-    void end() {
-        cast_.end_clients();
-        Message message;
-        while (cast_.next(message))
-            recorder_.note(message);
+    void finish() {
+        processes_.kill_clients();
+        Event event;
+        while (processes_.next_event(event))
+            recorder_.record(event);
     }
 
 private:
-    void step(bool hurting) {
-        Message message;
-        if (cast_.next(message)) {
-            recorder_.note(message);
-            if (hurting)
-                for (const Message &more : cast_.hurt(message))
-                    recorder_.note(more);
+    void step(bool injecting) {
+        Event event;
+        if (processes_.next_event(event)) {
+            recorder_.record(event);
+            if (injecting)
+                for (const Event &injected : processes_.inject_faults(event))
+                    recorder_.record(injected);
         }
-        cast_.let_go_on();
+        processes_.resume_due_clients();
     }
 
-    void steps(Usec until, bool hurting) {
+    void step_until(Usec until, bool injecting) {
         while (now() < until)
-            step(hurting);
+            step(injecting);
     }
 
     Run &run_;
-    Shared &shared_;
+    SharedState &shared_;
     Recorder recorder_;
-    Cast cast_;
+    Processes processes_;
 };
 
-// Our own sessions' may end a little later.
+// Backends can briefly outlive their killed clients.
 void wait_for_sessions(Session &session) {
     for (int i = 0; i < 200; i++) {
-        const Answer answer = session.must(
+        const Response response = session.query_or_throw(
             "SELECT (SELECT count(*) FROM pg_stat_activity WHERE application_name = 'client') + "
             "(SELECT count(*) FROM pg_prepared_xacts)");
-        if (answer.value() == "0")
+        if (response.value() == "0")
             return;
         sleep_for(50 * millisecond);
     }
 }
 
 void roll_back_prepared(Session &session) {
-    for (const auto &row : session.must("SELECT gid FROM pg_prepared_xacts").rows)
-        session.must(text("ROLLBACK PREPARED '", *row[0], "'"));
+    for (const auto &row : session.query_or_throw("SELECT gid FROM pg_prepared_xacts").rows)
+        session.query_or_throw(text("ROLLBACK PREPARED '", *row[0], "'"));
 }
 
-// What the server's log says of takeovers, and what no server should say.
-void read_log(std::streamoff from, Run &run) {
-    static const std::vector<std::string> bad = {"PANIC:", "TRAP:",        "you don't own a lock",
-                                                 " leak",  "by signal 6:", "by signal 11:"};
+// Counts the takeovers in the server log, and collects the lines that indicate a bug.
+void scan_log(std::streamoff from, Run &run) {
+    static const std::vector<std::string> error_patterns = {
+        "PANIC:", "TRAP:", "you don't own a lock", " leak", "by signal 6:", "by signal 11:"};
     std::ifstream log(std::getenv("LEASE_LOG"));
     log.seekg(from);
     for (std::string line; std::getline(log, line);) {
         run.takeovers += line.find(" was taken over because ") != std::string::npos ? 1 : 0;
-        for (const std::string &sign : bad)
-            if (line.find(sign) != std::string::npos)
-                run.history.surprises.push_back(line);
+        for (const std::string &pattern : error_patterns)
+            if (line.find(pattern) != std::string::npos)
+                run.history.unexpected_errors.push_back(line);
     }
 }
 
-std::streamoff length_of_log() {
+std::streamoff log_size() {
     std::ifstream log(std::getenv("LEASE_LOG"), std::ios::ate);
     return log.tellg();
 }
 
 } // namespace
 
-Run run(const Plan &plan) {
-    const std::streamoff log = length_of_log();
-    Shared &shared = begin_sharing();
-    crash_server(); // so that its clock can be set
-    make_tables(plan);
+Run run(const Config &config) {
+    const std::streamoff log = log_size();
+    SharedState &shared = reset_shared_state();
+    crash_server(); // restarts it with the clock library preloaded
+    create_schema(config);
     Run run;
-    run.history.leases = plan.leases;
-    run.history.grace = plan.grace;
+    run.history.leases = config.leases;
+    run.history.recovery_grace = config.recovery_grace;
     const Usec began = now();
     {
-        Stage stage(plan, run, shared);
-        stage.begin(plan.calm);
-        if (plan.chaos > 0)
-            stage.hurt(plan.chaos);
-        if (plan.healing > 0)
-            stage.heal(plan.healing);
-        stage.end();
+        Runner runner(config, run, shared);
+        runner.run_baseline(config.baseline);
+        if (config.chaos > 0)
+            runner.run_chaos(config.chaos);
+        if (config.healing > 0)
+            runner.run_healing(config.healing);
+        runner.finish();
     }
     Session session("application_name=chaos");
     roll_back_prepared(session);
     wait_for_sessions(session);
-    run.history.writes = read_writes(plan);
-    run.length = now() - began;
-    read_log(log, run);
+    run.history.writes = read_writes(config);
+    run.duration = now() - began;
+    scan_log(log, run);
     return run;
 }
 

@@ -1,9 +1,10 @@
-// One run: clients, what goes wrong, and the history of all that.
+// A run records a history over three phases: a baseline without faults, chaos while the nemeses
+// inject faults, and healing, in which every lease must be granted again.
 #ifndef LEASE_CHAOS_RUN_HPP
 #define LEASE_CHAOS_RUN_HPP
 
+#include "config.hpp"
 #include "history.hpp"
-#include "plan.hpp"
 
 #include <map>
 #include <string>
@@ -12,14 +13,14 @@ namespace chaos {
 
 struct Run {
     History history;
-    std::map<std::string, int> faults; // how often each of them happened
-    std::int64_t takeovers = 0;        // of leases that had expired, by the server's log
-    Usec longest_pause = 0;            // in which no lease was granted
-    Usec length = 0;
+    std::map<std::string, int> faults; // how often each fault was injected
+    std::int64_t takeovers = 0;        // takeovers of expired leases, from the server log
+    Usec longest_grant_gap = 0;        // the longest time without a grant of any lease
+    Usec duration = 0;
 };
 
-// Runs it to its end. Throws std::runtime_error if there is no server.
-Run run(const Plan &plan);
+// Throws std::runtime_error if the server is unreachable.
+Run run(const Config &config);
 
 } // namespace chaos
 

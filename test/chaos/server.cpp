@@ -1,6 +1,6 @@
 #include "server.hpp"
 
-#include "telling.hpp"
+#include "events.hpp"
 #include "text.hpp"
 
 #include <csignal>
@@ -18,25 +18,25 @@ namespace {
 
 using Result = std::unique_ptr<PGresult, void (*)(PGresult *)>;
 
-std::string field(const PGresult *result, int code, const char *without) {
+std::string field(const PGresult *result, int code, const char *fallback) {
     const char *value = PQresultErrorField(result, code);
-    return value != nullptr ? value : without;
+    return value != nullptr ? value : fallback;
 }
 
-Answer answer_of(PGresult *result, const PGconn *connection) {
-    Answer answer;
+Response response_of(PGresult *result, const PGconn *connection) {
+    Response response;
     const ExecStatusType status = PQresultStatus(result);
     if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK) {
-        answer.state = field(result, PG_DIAG_SQLSTATE, "08006");
-        answer.message =
+        response.sqlstate = field(result, PG_DIAG_SQLSTATE, "08006");
+        response.message =
             result != nullptr ? PQresultErrorMessage(result) : PQerrorMessage(connection);
-        answer.lost = field(result, PG_DIAG_SEVERITY_NONLOCALIZED, "FATAL") != "ERROR" ||
-                      PQstatus(connection) != CONNECTION_OK;
-        return answer;
+        response.lost = field(result, PG_DIAG_SEVERITY_NONLOCALIZED, "FATAL") != "ERROR" ||
+                        PQstatus(connection) != CONNECTION_OK;
+        return response;
     }
-    answer.tag = PQcmdStatus(result);
+    response.tag = PQcmdStatus(result);
     for (int row = 0; row < PQntuples(result); row++) {
-        auto &values = answer.rows.emplace_back();
+        auto &values = response.rows.emplace_back();
         for (int column = 0; column < PQnfields(result); column++) {
             if (PQgetisnull(result, row, column) != 0)
                 values.emplace_back();
@@ -44,7 +44,7 @@ Answer answer_of(PGresult *result, const PGconn *connection) {
                 values.emplace_back(PQgetvalue(result, row, column));
         }
     }
-    return answer;
+    return response;
 }
 
 } // namespace
@@ -58,20 +58,20 @@ Session::Session(const std::string &options)
 }
 
 bool Session::wait_for_result() {
-    const Usec until = now() + answer_timeout;
+    const Usec until = now() + response_timeout;
     while (PQisBusy(connection_.get()) != 0) {
-        pollfd one = {PQsocket(connection_.get()), POLLIN, 0};
+        pollfd readable = {PQsocket(connection_.get()), POLLIN, 0};
         const Usec left = until - now();
         if (left <= 0)
             return false;
-        if (poll(&one, 1, static_cast<int>(left / millisecond) + 1) > 0 &&
+        if (poll(&readable, 1, static_cast<int>(left / millisecond) + 1) > 0 &&
             PQconsumeInput(connection_.get()) == 0)
-            return true; // libpq will tell why
+            return true; // PQgetResult will report the error
     }
     return true;
 }
 
-Answer Session::ask(const std::string &sql, const Parameters &parameters) {
+Response Session::query(const std::string &sql, const Parameters &parameters) {
     std::vector<const char *> values;
     values.reserve(parameters.size());
     for (const std::string &parameter : parameters)
@@ -79,26 +79,26 @@ Answer Session::ask(const std::string &sql, const Parameters &parameters) {
     Result last(nullptr, PQclear);
     if (PQsendQueryParams(connection_.get(), sql.c_str(), static_cast<int>(values.size()), nullptr,
                           values.data(), nullptr, nullptr, 0) != 0)
-        // An error at the commit of a statement comes after its rows.
+        // Keep the last result, because an error at commit arrives after the statement's rows.
         for (;;) {
             if (!wait_for_result())
-                return {"08006", no_answer, true, "", {}};
+                return {"08006", timeout_message, true, "", {}};
             PGresult *next = PQgetResult(connection_.get());
             if (next == nullptr)
                 break;
             last.reset(next);
         }
-    return answer_of(last.get(), connection_.get());
+    return response_of(last.get(), connection_.get());
 }
 
-Answer Session::must(const std::string &sql, const Parameters &parameters) {
-    Answer answer = ask(sql, parameters);
-    if (!answer.ok())
-        throw std::runtime_error(sql + ": " + answer.message);
-    return answer;
+Response Session::query_or_throw(const std::string &sql, const Parameters &parameters) {
+    Response response = query(sql, parameters);
+    if (!response.ok())
+        throw std::runtime_error(sql + ": " + response.message);
+    return response;
 }
 
-Session connect_patiently(const std::string &options) {
+Session connect_with_retry(const std::string &options) {
     const Usec until = now() + 30 * second;
     for (;;) {
         try {
@@ -118,7 +118,7 @@ std::string shared_file() {
 void crash_server() {
     const std::string data = std::getenv("PGDATA");
     pid_t postmaster = 0;
-    // At once: pg_ctl would take its time.
+    // Signal the postmaster directly, because starting pg_ctl would delay the crash.
     if (std::ifstream(data + "/postmaster.pid") >> postmaster)
         kill(postmaster, SIGQUIT);
     const std::string preload = std::filesystem::absolute("build/chaos/clock.so");
@@ -128,7 +128,7 @@ void crash_server() {
         text(ctl, " -m immediate stop 2>/dev/null; CHAOS_SHARED='", shared_file(), "' LD_PRELOAD='",
              preload, "' ", ctl, " start >/dev/null");
     if (std::system(command.c_str()) != 0)
-        throw std::runtime_error("the server does not start again");
+        throw std::runtime_error("cannot restart the server");
 }
 
 } // namespace chaos

@@ -1,8 +1,8 @@
-// The server under test: connections by libpq, and its crashes. Where it is, the environment says.
+// Connects to the server under test, and crashes it. The PG* environment variables locate it.
 #ifndef LEASE_CHAOS_SERVER_HPP
 #define LEASE_CHAOS_SERVER_HPP
 
-#include "moments.hpp"
+#include "timing.hpp"
 
 #include <memory>
 #include <optional>
@@ -13,16 +13,16 @@
 
 namespace chaos {
 
-// The answer to one statement: rows of texts, or an SQLSTATE.
-struct Answer {
-    std::string state;   // "" if it succeeded
-    std::string message; // of the error
-    bool lost = false;   // the connection is of no use any more, and what was asked may be done
-    std::string tag;     // what was done: "COMMIT", say
+// The result of one statement: rows in text format, or an error.
+struct Response {
+    std::string sqlstate; // empty on success
+    std::string message;  // the error message
+    bool lost = false;    // the connection is unusable, and the statement may have taken effect
+    std::string tag;      // the command tag, such as "COMMIT"
     std::vector<std::vector<std::optional<std::string>>> rows;
 
-    bool ok() const { return state.empty(); }
-    // The first value, which must be there.
+    bool ok() const { return sqlstate.empty(); }
+    // Returns a value of the first row, which must exist and not be NULL.
     const std::string &value(std::size_t column = 0) const { return *rows.at(0).at(column); }
 };
 
@@ -30,16 +30,16 @@ using Parameters = std::vector<std::string>;
 
 class Session {
 public:
-    // `options` are those of libpq. Throws std::runtime_error if there is no server for it.
+    // `options` is a libpq connection string. Throws std::runtime_error if it cannot connect.
     explicit Session(const std::string &options);
 
-    // Waits for the answer, but no longer than `answer_timeout`.
-    Answer ask(const std::string &sql, const Parameters &parameters = {});
+    // Waits for at most `response_timeout`.
+    Response query(const std::string &sql, const Parameters &parameters = {});
     // Throws std::runtime_error on an error.
-    Answer must(const std::string &sql, const Parameters &parameters = {});
+    Response query_or_throw(const std::string &sql, const Parameters &parameters = {});
 
-    static constexpr Usec answer_timeout = 20 * second;
-    static constexpr const char *no_answer = "no answer"; // message, when that was over
+    static constexpr Usec response_timeout = 20 * second;
+    static constexpr const char *timeout_message = "no response";
 
 private:
     bool wait_for_result();
@@ -47,13 +47,13 @@ private:
     std::unique_ptr<PGconn, void (*)(PGconn *)> connection_;
 };
 
-// Tries until there is one, for half a minute at the most.
-Session connect_patiently(const std::string &options);
+// Gives up after 30 seconds.
+Session connect_with_retry(const std::string &options);
 
-// By what the server's clock can be set; see telling.hpp.
+// The file behind SharedState (events.hpp), through which the server's clock is set.
 std::string shared_file();
 
-// Stops the server as a power cut would, and starts it again; with the clock that can be set.
+// Crashes the server with an immediate shutdown, and restarts it with preload/clock.cpp loaded.
 void crash_server();
 
 } // namespace chaos

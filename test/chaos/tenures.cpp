@@ -5,84 +5,86 @@
 
 namespace chaos {
 
-Fates::Fates(const std::vector<Transaction> &transactions) {
+Resolutions::Resolutions(const std::vector<Transaction> &transactions) {
     for (const Transaction &transaction : transactions)
         transactions_[{transaction.contender, transaction.id}] = &transaction;
 }
 
-Fate Fates::of(const Operation &operation) const {
-    if (operation.undone || operation.outcome == Outcome::no ||
+Resolution Resolutions::of(const Operation &operation) const {
+    if (operation.rolled_back || operation.outcome == Outcome::denied ||
         operation.outcome == Outcome::failed)
         return {};
-    const bool told = operation.outcome == Outcome::yes;
+    const bool acknowledged = operation.outcome == Outcome::ok;
     if (operation.transaction == 0)
-        return {told ? Effect::sure : Effect::possible, operation.asked, operation.answered};
+        return {acknowledged ? Effect::definite : Effect::possible, operation.invoked,
+                operation.completed};
     const auto found = transactions_.find({operation.contender, operation.transaction});
     if (found == transactions_.end())
         return {};
     const Transaction &transaction = *found->second;
-    if (transaction.outcome == Outcome::no || transaction.outcome == Outcome::failed)
+    if (transaction.outcome == Outcome::denied || transaction.outcome == Outcome::failed)
         return {};
-    const bool committed = transaction.outcome == Outcome::yes;
-    return {told && committed ? Effect::sure : Effect::possible, transaction.asked,
-            committed ? transaction.answered : never};
+    const bool committed = transaction.outcome == Outcome::ok;
+    return {acknowledged && committed ? Effect::definite : Effect::possible, transaction.invoked,
+            committed ? transaction.completed : never};
 }
 
-bool saw_live(const Operation &operation) {
-    return operation.outcome == Outcome::yes && operation.token != 0 &&
-           operation.kind != Kind::wrote && operation.kind != Kind::broken;
+bool observed_live(const Operation &operation) {
+    return operation.outcome == Outcome::ok && operation.token != 0 &&
+           operation.kind != Kind::write && operation.kind != Kind::break_lease;
 }
 
-bool is_take(Kind kind) {
-    return kind == Kind::tried || kind == Kind::acquired;
+bool is_acquisition(Kind kind) {
+    return kind == Kind::try_acquire || kind == Kind::acquire;
 }
 
-Tenures::Tenures(const Fates &fates, const std::vector<const Operation *> &operations) {
+Tenures::Tenures(const Resolutions &resolutions, const std::vector<const Operation *> &operations) {
     for (const Operation *operation : operations) {
-        if (saw_live(*operation)) {
+        if (observed_live(*operation)) {
             Tenure tenure;
             tenure.token = operation->token;
             tenures_.push_back(tenure);
         }
-        if (operation->kind == Kind::broken && fates.of(*operation).effect != Effect::none)
-            breaks_.push_back({operation->asked, operation->answered});
+        if (operation->kind == Kind::break_lease &&
+            resolutions.of(*operation).effect != Effect::none)
+            breaks_.push_back({operation->invoked, operation->completed});
     }
     const auto by_token = [](const Tenure &a, const Tenure &b) { return a.token < b.token; };
     std::sort(tenures_.begin(), tenures_.end(), by_token);
     const auto same = [](const Tenure &a, const Tenure &b) { return a.token == b.token; };
     tenures_.erase(std::unique(tenures_.begin(), tenures_.end(), same), tenures_.end());
     for (const Operation *operation : operations)
-        if (saw_live(*operation))
-            note(*operation, fates.of(*operation));
-    look_around();
+        if (observed_live(*operation))
+            record(*operation, resolutions.of(*operation));
+    propagate_bounds();
 }
 
-void Tenures::note(const Operation &operation, const Fate &fate) {
+void Tenures::record(const Operation &operation, const Resolution &resolution) {
     Tenure &tenure = of(operation.token);
-    if (operation.kind != Kind::looked && operation.kind != Kind::watched)
-        tenure.last_stood = std::max(tenure.last_stood, operation.asked);
-    if (fate.effect == Effect::sure) {
-        tenure.begun_by = std::min(tenure.begun_by, fate.by);
-        // In a block that committed, it may be the transaction's own grant that was seen.
-        tenure.decided_by = std::min(tenure.decided_by, operation.answered);
+    if (operation.kind != Kind::read_token && operation.kind != Kind::watch)
+        tenure.last_live = std::max(tenure.last_live, operation.invoked);
+    if (resolution.effect == Effect::definite) {
+        tenure.committed_by = std::min(tenure.committed_by, resolution.committed_by);
+        // The operation may have seen its own transaction's grant, before that was committed.
+        tenure.decided_by = std::min(tenure.decided_by, operation.completed);
     }
-    if (!is_take(operation.kind))
+    if (!is_acquisition(operation.kind))
         return;
-    if (tenure.contender == 0 || (fate.effect == Effect::sure && tenure.grant == nullptr))
+    if (tenure.contender == 0 || (resolution.effect == Effect::definite && tenure.grant == nullptr))
         tenure.contender = operation.contender;
-    // The first that was told this token; extensions come later.
-    if (fate.effect == Effect::sure &&
-        (tenure.grant == nullptr || operation.asked < tenure.grant->asked))
+    // The grant is the first acquisition that returned this token. Later ones only extend it.
+    if (resolution.effect == Effect::definite &&
+        (tenure.grant == nullptr || operation.invoked < tenure.grant->invoked))
         tenure.grant = &operation;
 }
 
-void Tenures::look_around() {
+void Tenures::propagate_bounds() {
     for (std::size_t i = 1; i < tenures_.size(); i++)
-        tenures_[i].earlier_stood =
-            std::max(tenures_[i - 1].earlier_stood, tenures_[i - 1].last_stood);
+        tenures_[i].earlier_last_live =
+            std::max(tenures_[i - 1].earlier_last_live, tenures_[i - 1].last_live);
     for (std::size_t i = tenures_.size(); i > 1; i--) {
         const Tenure &later = tenures_[i - 1];
-        tenures_[i - 2].later_begun_by = std::min(later.later_begun_by, later.begun_by);
+        tenures_[i - 2].later_committed_by = std::min(later.later_committed_by, later.committed_by);
     }
 }
 
@@ -95,14 +97,15 @@ Tenure &Tenures::of(Token token) {
     return *found;
 }
 
-Usec Tenures::left_of(const Guarantee &promised, Usec at, const ServerClock &clock) const {
-    const Span lasting{promised.since, at};
-    return may_be_broken(lasting) ? 0 : std::max<Usec>(0, promised.until - clock.most(lasting));
+Usec Tenures::remaining(const Guarantee &guarantee, Usec at, const ServerClock &clock) const {
+    const Span elapsed{guarantee.since, at};
+    return may_be_broken(elapsed) ? 0
+                                  : std::max<Usec>(0, guarantee.min_expiry - clock.latest(elapsed));
 }
 
 bool Tenures::may_be_broken(Span span) const {
     return std::any_of(breaks_.begin(), breaks_.end(),
-                       [&span](const Span &one) { return one.overlaps(span); });
+                       [&span](const Span &lease_break) { return lease_break.overlaps(span); });
 }
 
 } // namespace chaos

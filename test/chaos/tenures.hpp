@@ -1,6 +1,6 @@
-// What a history says about the tenures of one lease.
-// Invariant: an unknown result, such as a lost answer or COMMIT, is taken
-// to be as harmless as it can have been.
+// Infers the tenures of one lease from a history.
+// Invariant: an indeterminate outcome, such as a lost response to a call or COMMIT, is interpreted
+// in the server's favor.
 #ifndef LEASE_CHAOS_TENURES_HPP
 #define LEASE_CHAOS_TENURES_HPP
 
@@ -12,71 +12,73 @@
 
 namespace chaos {
 
-// What became of an operation.
-enum class Effect { none, possible, sure };
-struct Fate {
+// Whether an operation took effect, given its own outcome and that of its transaction.
+enum class Effect { none, possible, definite };
+struct Resolution {
     Effect effect = Effect::none;
-    Usec commit_asked = never;
-    Usec by = never; // by then it was done, if it is sure
+    Usec commit_invoked = never;
+    Usec committed_by = never; // an upper bound, if the effect is definite
 };
 
-class Fates {
+class Resolutions {
 public:
-    explicit Fates(const std::vector<Transaction> &transactions);
-    Fate of(const Operation &operation) const;
+    explicit Resolutions(const std::vector<Transaction> &transactions);
+    Resolution of(const Operation &operation) const;
 
 private:
     std::map<std::pair<int, std::int64_t>, const Transaction *> transactions_;
 };
 
-// Whether the operation saw the tenure of its token live.
-bool saw_live(const Operation &operation);
-bool is_take(Kind kind);
+// Returns true if the operation proves that the tenure with its token was live.
+bool observed_live(const Operation &operation);
+bool is_acquisition(Kind kind);
 
-// From `since` until its holder asks for a change at `before`, a tenure lasts until `until` at
-// least, on the server's clock. Only a break ends it earlier.
+// A lower bound on a tenure's expiry: unless the lease is broken, it lasts until `min_expiry` on
+// the server's clock. The bound applies from `since` until the holder invokes a change at
+// `superseded_at`.
 struct Guarantee {
     Usec since = never;
-    Usec before = never;
-    Usec until = 0;
-    Usec known_by = never; // what others see is older before that
+    Usec superseded_at = never;
+    Usec min_expiry = 0;
+    Usec visible_by = never; // until then, other sessions may see an older state
 };
 
 struct Tenure {
     Token token = 0;
-    int contender = 0;                // 0: the history does not tell
-    const Operation *grant = nullptr; // that made it, for sure; null: not known
-    // It was live later than this, and no later grant was decided on. (A reader may see it
-    // after that: until the grant is committed, if the clock was set back in between.)
-    Usec last_stood = 0;
-    Usec decided_by = never; // the grant was made by then
-    Usec begun_by = never;   // and committed by then
+    int contender = 0;                // 0 if unknown
+    const Operation *grant = nullptr; // the operation that definitely started it, or null
+    // At some point after this time, the tenure was live and no later grant had been decided. Reads
+    // do not count: if the clock jumps back, they can see the tenure until that grant commits.
+    Usec last_live = 0;
+    Usec decided_by = never;   // upper bound on when the server decided to grant it
+    Usec committed_by = never; // upper bound on when that grant committed
     std::vector<Guarantee> guarantees;
-    Guarantee kept{}; // after its release, no owner gets the lease
-    // Of the tenures with smaller tokens, and of those with larger ones:
-    Usec earlier_stood = 0;
-    Usec later_begun_by = never;
+    Guarantee cooling{}; // how long no owner may get the lease after the release
+    // The maximum `last_live` of the tenures with smaller tokens.
+    Usec earlier_last_live = 0;
+    // The minimum `committed_by` of the tenures with larger tokens.
+    Usec later_committed_by = never;
 };
 
 class Tenures {
 public:
-    // Of the operations on one lease, in any order.
-    Tenures(const Fates &fates, const std::vector<const Operation *> &operations);
+    // Takes the operations on one lease, in any order.
+    Tenures(const Resolutions &resolutions, const std::vector<const Operation *> &operations);
 
-    // In the order of their tokens.
+    // Sorted by token.
     std::vector<Tenure> &all() { return tenures_; }
-    // Of a token that was seen live.
+    // The token must have been observed live.
     Tenure &of(Token token);
 
-    // For how long at least the guarantee has still to run at that moment. 0: it may have been
-    // broken, or the clock passed its end. Another owner may then have had the lease since, even if
-    // the clock was set back.
-    Usec left_of(const Guarantee &promised, Usec at, const ServerClock &clock) const;
+    // Returns the minimum time that the guarantee has left at `at`. Returns 0 if the lease may have
+    // been broken or the clock may have passed the expiry, because another owner may then have
+    // acquired it, even if the clock jumped back afterwards.
+    Usec remaining(const Guarantee &guarantee, Usec at, const ServerClock &clock) const;
 
 private:
     bool may_be_broken(Span span) const;
-    void note(const Operation &operation, const Fate &fate);
-    void look_around();
+    void record(const Operation &operation, const Resolution &resolution);
+    void propagate_bounds();
 
     std::vector<Tenure> tenures_;
     std::vector<Span> breaks_;

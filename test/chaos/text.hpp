@@ -1,4 +1,4 @@
-// Putting words together.
+// String formatting for SQL and reports.
 #ifndef LEASE_CHAOS_TEXT_HPP
 #define LEASE_CHAOS_TEXT_HPP
 
@@ -15,7 +15,7 @@ template <typename... Parts> std::string text(const Parts &...parts) {
     return out.str();
 }
 
-// Returns the input text of an array. The elements need no quotes.
+// Returns an array literal. The elements must not need quoting.
 inline std::string array_of(const std::vector<std::string> &elements) {
     std::string array;
     for (const std::string &element : elements)
@@ -29,9 +29,10 @@ inline const char *name_of(Kind kind) {
     return names[static_cast<int>(kind)];
 }
 
-inline std::string told(const Operation &operation) {
+inline std::string describe(const Operation &operation) {
     return text(name_of(operation.kind), " ", operation.id, " of contender ", operation.contender,
-                ", lease ", operation.lease, ", token ", operation.token, ", at ", operation.asked);
+                ", lease ", operation.lease, ", token ", operation.token, ", invoked ",
+                operation.invoked);
 }
 
 } // namespace chaos

@@ -12,7 +12,7 @@ namespace {
 
 using Violations = std::vector<Violation>;
 
-std::string told(const Write &write) {
+std::string describe(const Write &write) {
     return text("write ", write.number, " of lease ", write.lease, ", of contender ",
                 write.contender, " with token ", write.token);
 }
@@ -27,30 +27,30 @@ std::vector<Write> writes_of(const History &history, int lease) {
     return writes;
 }
 
-// Returns true if the writer asked for the lease without an answer, and the server told it later
-// that it held the lease with this token.
+// Returns true if the writer had an acquisition with an unknown outcome, and a later operation
+// confirmed that it held the lease with this token.
 bool has_learned_token_later(const History &history, const Write &write) {
-    Usec first_unanswered = never;
-    Usec last_told = 0;
+    Usec first_unknown = never;
+    Usec last_confirmed = 0;
     for (const Operation &operation : history.operations) {
         const Kind kind = operation.kind;
         if (operation.lease != write.lease || operation.contender != write.contender)
             continue;
-        if (is_take(kind) && operation.outcome == Outcome::unknown)
-            first_unanswered = std::min(first_unanswered, operation.asked);
+        if (is_acquisition(kind) && operation.outcome == Outcome::unknown)
+            first_unknown = std::min(first_unknown, operation.invoked);
         const bool names_owner =
-            kind == Kind::renewed || kind == Kind::looked || kind == Kind::attached;
-        if (names_owner && saw_live(operation) && operation.token == write.token)
-            last_told = std::max(last_told, operation.asked);
+            kind == Kind::renew || kind == Kind::read_token || kind == Kind::attach;
+        if (names_owner && observed_live(operation) && operation.token == write.token)
+            last_confirmed = std::max(last_confirmed, operation.invoked);
     }
-    return first_unanswered < last_told;
+    return first_unknown < last_confirmed;
 }
 
 void check_owners(const History &history, int lease, const std::vector<Write> &writes,
-                  Violations &found) {
+                  Violations &violations) {
     std::set<std::pair<Token, int>> owners;
     for (const Operation &operation : history.operations)
-        if (operation.lease == lease && saw_live(operation) && is_take(operation.kind))
+        if (operation.lease == lease && observed_live(operation) && is_acquisition(operation.kind))
             owners.emplace(operation.token, operation.contender);
     for (const Write &write : writes) {
         const auto first = owners.lower_bound({write.token, 0});
@@ -58,57 +58,59 @@ void check_owners(const History &history, int lease, const std::vector<Write> &w
         const bool is_own = has_known_owner ? owners.count({write.token, write.contender}) != 0
                                             : has_learned_token_later(history, write);
         if (!is_own)
-            found.push_back({Promise::own_token, text(told(write), ", which was not its own")});
+            violations.push_back({Property::writer_owns_token,
+                                  text(describe(write), ", which it was never granted")});
     }
 }
 
-// Each is compared with what came before it.
-void check_order(const std::vector<Write> &writes, Violations &found) {
+void check_order(const std::vector<Write> &writes, Violations &violations) {
     Token largest = 0;
     std::int64_t before_tenure = 0; // how many writes the earlier tenures made
     for (std::size_t i = 0; i < writes.size(); i++) {
         const Write &write = writes[i];
         if (write.number != static_cast<std::int64_t>(i) + 1)
-            found.push_back({Promise::nothing_lost, text(told(write), " is at place ", i + 1)});
+            violations.push_back(
+                {Property::writes_exactly_once, text(describe(write), " is at position ", i + 1)});
         if (write.token < largest)
-            found.push_back(
-                {Promise::writes_in_order, text(told(write), " follows one of token ", largest)});
+            violations.push_back({Property::writes_in_order,
+                                  text(describe(write), " follows a write with token ", largest)});
         if (write.token > largest) {
             largest = write.token;
             before_tenure = write.number - 1;
         }
-        if (write.before < before_tenure)
-            found.push_back(
-                {Promise::no_lost_update, text(told(write), " had read ", write.before, " only")});
+        if (write.writes_seen < before_tenure)
+            violations.push_back({Property::no_lost_update, text(describe(write), " had seen only ",
+                                                                 write.writes_seen, " writes")});
     }
 }
 
-void check_there(const History &history, const Fates &fates, int lease,
-                 const std::vector<Write> &writes, Violations &found) {
-    std::map<std::pair<int, std::int64_t>, int> times;
+void check_exactly_once(const History &history, const Resolutions &resolutions, int lease,
+                        const std::vector<Write> &writes, Violations &violations) {
+    std::map<std::pair<int, std::int64_t>, int> counts;
     for (const Write &write : writes)
-        times[{write.contender, write.id}]++;
+        counts[{write.contender, write.id}]++;
     for (const Operation &operation : history.operations) {
-        if (operation.lease != lease || operation.kind != Kind::wrote)
+        if (operation.lease != lease || operation.kind != Kind::write)
             continue;
-        const Effect effect = fates.of(operation).effect;
-        const int there = times[{operation.contender, operation.id}];
-        const int least = effect == Effect::sure ? 1 : 0;
-        const int most = effect == Effect::none ? 0 : 1;
-        if (there < least || there > most)
-            found.push_back({Promise::nothing_lost,
-                             text(chaos::told(operation), " is there ", there, " times")});
+        const Effect effect = resolutions.of(operation).effect;
+        const int count = counts[{operation.contender, operation.id}];
+        const int min_count = effect == Effect::definite ? 1 : 0;
+        const int max_count = effect == Effect::none ? 0 : 1;
+        if (count < min_count || count > max_count)
+            violations.push_back(
+                {Property::writes_exactly_once,
+                 text(chaos::describe(operation), " was applied ", count, " times")});
     }
 }
 
 } // namespace
 
-void check_writes(const History &history, const Fates &fates, int lease,
-                  std::vector<Violation> &found) {
+void check_writes(const History &history, const Resolutions &resolutions, int lease,
+                  std::vector<Violation> &violations) {
     const std::vector<Write> writes = writes_of(history, lease);
-    check_owners(history, lease, writes, found);
-    check_order(writes, found);
-    check_there(history, fates, lease, writes, found);
+    check_owners(history, lease, writes, violations);
+    check_order(writes, violations);
+    check_exactly_once(history, resolutions, lease, writes, violations);
 }
 
 } // namespace chaos

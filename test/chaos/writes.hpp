@@ -1,4 +1,4 @@
-// Whether the fenced writes of one lease are what they should be.
+// Checks the fenced writes of one lease for token ownership, order, lost updates and durability.
 #ifndef LEASE_CHAOS_WRITES_HPP
 #define LEASE_CHAOS_WRITES_HPP
 
@@ -7,8 +7,8 @@
 
 namespace chaos {
 
-void check_writes(const History &history, const Fates &fates, int lease,
-                  std::vector<Violation> &found);
+void check_writes(const History &history, const Resolutions &resolutions, int lease,
+                  std::vector<Violation> &violations);
 
 } // namespace chaos
 

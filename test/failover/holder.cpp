@@ -1,10 +1,10 @@
 // holder SEED TTL: takes leases for up to TTL seconds, works while it holds them, and prints when
 // it worked. It connects as the environment tells libpq, and again after each failure.
-// Invariant: the holder relies only on answers that it got. Each one allows work until the ttl has
-// passed since the call began. It never uses a tenure again that it has tried to give up.
-#include "../chaos/plan.hpp"
+// Invariant: the holder relies only on responses that it got. Each one allows work until the ttl
+// has passed since the call began. It never uses a tenure again that it has tried to give up.
+#include "../chaos/config.hpp"
+#include "../chaos/events.hpp"
 #include "../chaos/server.hpp"
-#include "../chaos/telling.hpp"
 #include "../chaos/text.hpp"
 
 #include <iostream>
@@ -34,13 +34,13 @@ bool may_commit_durably() {
     return steady_now() % (2 * second) < 400 * millisecond;
 }
 
-std::optional<std::string> value_of(const Answer &answer) {
-    return answer.ok() && !answer.rows.empty() ? answer.rows[0][0] : std::nullopt;
+std::optional<std::string> value_of(const Response &response) {
+    return response.ok() && !response.rows.empty() ? response.rows[0][0] : std::nullopt;
 }
 
 class Holder {
 public:
-    Holder(std::uint64_t seed, Usec longest_ttl) : dice_(seed, 0), longest_ttl_(longest_ttl) {}
+    Holder(std::uint64_t seed, Usec longest_ttl) : rng_(seed, 0), longest_ttl_(longest_ttl) {}
 
     [[noreturn]] void live() {
         for (;;) {
@@ -54,15 +54,15 @@ public:
 private:
     // Takes one lease or two.
     bool take() {
-        const std::int64_t first = dice_.between(1, leases);
-        if (!given_up_.empty() || dice_.one_in(6))
+        const std::int64_t first = rng_.between(1, leases);
+        if (!given_up_.empty() || rng_.one_in(6))
             return take_in_batch(first);
-        const bool waits = dice_.one_in(3);
+        const bool waits = rng_.one_in(3);
         const char *sql = waits
                               ? "CALL lease_acquire($1, $2, $3::interval, '0.5 s', NULL)"
                               : "SELECT lease_token($1, $2) WHERE lease_try($1, $2, $3::interval)";
         names_ = {text("lease ", first)};
-        if (dice_.one_in(4)) {
+        if (rng_.one_in(4)) {
             names_.push_back(text("lease ", first % leases + 1));
             sql = waits ? "CALL lease_acquire_all($1, $2, $3::interval, '0.5 s', NULL)"
                         : "SELECT lease_try_all($1, $2, $3::interval)";
@@ -71,7 +71,7 @@ private:
         deadline_ = steady_now() + ttl - margin;
         const bool is_single = names_.size() == 1;
         const auto got = value_of(
-            ask(sql, {is_single ? names_[0] : array_of(names_), owner_, text(ttl, " us")}));
+            query(sql, {is_single ? names_[0] : array_of(names_), owner_, text(ttl, " us")}));
         if (!got)
             return false;
         tokens_.clear();
@@ -85,32 +85,32 @@ private:
     bool take_in_batch(std::int64_t first) {
         const Usec ttl = some_ttl();
         deadline_ = steady_now() + ttl - margin;
-        const Answer answer =
-            ask("WITH batch AS MATERIALIZED (SELECT lease_release_each($1, "
-                "array_fill($3::text, ARRAY[cardinality($1::text[])]), "
-                "array_fill(NULL::interval, ARRAY[cardinality($1::text[])])), "
-                "lease_try_each($2, ARRAY[$3, $3], ARRAY[$4, $4]::interval[]) AS tokens) "
-                "SELECT name, token FROM batch, unnest($2::text[], tokens) AS t (name, token) "
-                "WHERE token > 0",
-                {array_of(std::exchange(given_up_, {})),
-                 array_of({text("lease ", first), text("lease ", first % leases + 1)}), owner_,
-                 text(ttl, " us")});
+        const Response response =
+            query("WITH batch AS MATERIALIZED (SELECT lease_release_each($1, "
+                  "array_fill($3::text, ARRAY[cardinality($1::text[])]), "
+                  "array_fill(NULL::interval, ARRAY[cardinality($1::text[])])), "
+                  "lease_try_each($2, ARRAY[$3, $3], ARRAY[$4, $4]::interval[]) AS tokens) "
+                  "SELECT name, token FROM batch, unnest($2::text[], tokens) AS t (name, token) "
+                  "WHERE token > 0",
+                  {array_of(std::exchange(given_up_, {})),
+                   array_of({text("lease ", first), text("lease ", first % leases + 1)}), owner_,
+                   text(ttl, " us")});
         names_.clear();
         tokens_.clear();
-        for (const auto &row : answer.rows) {
+        for (const auto &row : response.rows) {
             names_.push_back(row.at(0).value());
             tokens_.push_back(row.at(1).value());
         }
-        return answer.ok() && !names_.empty();
+        return response.ok() && !names_.empty();
     }
 
-    // Works until it gives the leases up, or until the deadline that the last answer allows.
+    // Works until it gives the leases up, or until the deadline that the last response allows.
     void hold() {
         for (bool holds = true; holds && steady_now() < deadline_;) {
             const Usec from = steady_now();
             const Usec allowed = deadline_;
             sleep_for(std::min(allowed - from, some_work()));
-            const bool goes_on = dice_.one_in(2);
+            const bool goes_on = rng_.one_in(2);
             if (goes_on)
                 renew(some_ttl()); // the work goes on during a renewal
             const Usec to = std::min({allowed, deadline_, steady_now()});
@@ -123,18 +123,18 @@ private:
 
     // Returns true if the work begins again with the same tenure.
     bool stop_work() {
-        if (names_.size() == 1 && may_commit_durably() && dice_.one_in(4) && renew(longest_ttl_))
-            return dice_.one_in(2) ? hand_over() : be_absent();
+        if (names_.size() == 1 && may_commit_durably() && rng_.one_in(4) && renew(longest_ttl_))
+            return rng_.one_in(2) ? hand_over() : be_absent();
         release();
         return false;
     }
 
     void release() {
-        if (dice_.one_in(4))
+        if (rng_.one_in(4))
             given_up_ = names_;
         else
-            ask("SELECT lease_release(name, $2) FROM unnest($1::text[]) AS name",
-                {array_of(names_), owner_});
+            query("SELECT lease_release(name, $2) FROM unnest($1::text[]) AS name",
+                  {array_of(names_), owner_});
     }
 
     bool renew(Usec ttl) {
@@ -142,18 +142,18 @@ private:
         if (asked >= deadline_)
             return false;
         const std::string length = text(ttl, " us");
-        Answer answer;
+        Response response;
         if (names_.size() > 1)
-            answer = ask("SELECT true = ALL (lease_renew_each($1, ARRAY[$2, $2], ARRAY[$3, "
-                         "$3]::interval[], $4))",
-                         {array_of(names_), owner_, length, array_of(tokens_)});
-        else if (dice_.one_in(2))
-            answer =
-                ask("SELECT lease_renew($1, $2, $3, $4)", {names_[0], owner_, length, tokens_[0]});
+            response = query("SELECT true = ALL (lease_renew_each($1, ARRAY[$2, $2], ARRAY[$3, "
+                             "$3]::interval[], $4))",
+                             {array_of(names_), owner_, length, array_of(tokens_)});
+        else if (rng_.one_in(2))
+            response = query("SELECT lease_renew($1, $2, $3, $4)",
+                             {names_[0], owner_, length, tokens_[0]});
         else
-            answer = ask("SELECT lease_renew($1, $2, $3)", {names_[0], owner_, length});
-        const bool renewed = value_of(answer) == "t";
-        // A renewal without an answer may have shortened the tenure.
+            response = query("SELECT lease_renew($1, $2, $3)", {names_[0], owner_, length});
+        const bool renewed = value_of(response) == "t";
+        // A renewal without a response may have shortened the tenure.
         deadline_ = std::min(asked + ttl - margin, renewed ? never : deadline_);
         return renewed;
     }
@@ -162,44 +162,42 @@ private:
     bool hand_over() {
         sleep_for(longest_ttl_ / 3);
         const char *sql = "SELECT lease_hand_over($1, $2, NULL, $3)";
-        return value_of(ask(sql, {names_[0], owner_, tokens_[0]})) == "f";
+        return value_of(query(sql, {names_[0], owner_, tokens_[0]})) == "f";
     }
 
     // The keeper or a supervisor releases the lease of a holder that has lost its connection. Then
     // the holder asks whether its tenure goes on. It asks only the same server, because an
     // asynchronous standby can lack even a durable release.
     bool be_absent() {
-        const auto server = value_of(ask("SHOW data_directory"));
-        const bool attaches = dice_.one_in(2);
+        const auto server = value_of(query("SHOW data_directory"));
+        const bool attaches = rng_.one_in(2);
         if (attaches)
-            ask("SELECT lease_attach($1, $2)", {names_[0], owner_});
+            query("SELECT lease_attach($1, $2)", {names_[0], owner_});
         session_.reset();
         if (!attaches)
-            ask("SELECT lease_release_all($1)", {owner_});
+            query("SELECT lease_release_all($1)", {owner_});
         pause();
-        return server && value_of(ask("SHOW data_directory")) == server && renew(some_ttl());
+        return server && value_of(query("SHOW data_directory")) == server && renew(some_ttl());
     }
 
     // Ends early if the server fails.
-    void pause() { ask("SELECT pg_sleep_for($1::interval)", {text(longest_ttl_ / 2, " us")}); }
+    void pause() { query("SELECT pg_sleep_for($1::interval)", {text(longest_ttl_ / 2, " us")}); }
 
-    Usec some_ttl() { return dice_.between(longest_ttl_ / 5, longest_ttl_); }
-    Usec some_work() {
-        return dice_.between(0, dice_.one_in(20) ? longest_ttl_ : 50 * millisecond);
-    }
+    Usec some_ttl() { return rng_.between(longest_ttl_ / 5, longest_ttl_); }
+    Usec some_work() { return rng_.between(0, rng_.one_in(20) ? longest_ttl_ : 50 * millisecond); }
 
-    Answer ask(const std::string &sql, const Parameters &parameters = {}) {
+    Response query(const std::string &sql, const Parameters &parameters = {}) {
         if (!session_)
-            session_.emplace(connect_patiently(""));
-        Answer answer = session_->ask(sql, parameters);
-        if (answer.lost)
+            session_.emplace(connect_with_retry(""));
+        Response response = session_->query(sql, parameters);
+        if (response.lost)
             session_.reset();
-        else if (!answer.ok() && answer.state != read_only && answer.state != no_keeper)
-            throw std::runtime_error(answer.state + " " + answer.message);
-        return answer;
+        else if (!response.ok() && response.sqlstate != read_only && response.sqlstate != no_keeper)
+            throw std::runtime_error(response.sqlstate + " " + response.message);
+        return response;
     }
 
-    Dice dice_;
+    Random rng_;
     const Usec longest_ttl_;
     const std::string owner_ = text("holder ", getpid());
     std::optional<Session> session_;

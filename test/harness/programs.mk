@@ -15,12 +15,12 @@ $(UNIT_OBJS): $(UNIT)/%.o: $(TOP)/%.cpp $(wildcard $(TOP)/src/core/*.hpp $(TOP)/
 	@$(MKDIR_P) $(@D)
 	$(CXX) $(UNIT_CXXFLAGS) -c -o $@ $<
 
-# The chaos's clients are programs that know libpq only. test/harness/suites runs them.
+# The chaos test reaches the server only through libpq. test/harness/suites runs it.
 .PHONY: chaos
 chaos: build/chaos/run build/chaos/clock.so
 CHAOS_OBJS = $(patsubst $(TOP)/%.cpp,build/%.o,$(wildcard $(TOP)/test/chaos/*.cpp))
 # The holders of test/server/recovery/017_failovers.pl use the same connections.
-HOLDER_OBJS = build/test/failover/holder.o build/test/chaos/server.o build/test/chaos/telling.o
+HOLDER_OBJS = build/test/failover/holder.o build/test/chaos/server.o build/test/chaos/events.o
 CHAOS_CXXFLAGS = $(TEST_CXXFLAGS) $(SANITIZERS) -I$(includedir)
 build/chaos/run: $(CHAOS_OBJS)
 	@$(MKDIR_P) $(@D)

@@ -1,6 +1,6 @@
-// Loaded into the server. Its clock reads more or less than the machine's, by what a file says that
-// the test may change at any time. That does not affect timers, which go by other clocks.
-// A test can also stop the polling of one process: see test/harness/lib/Lease/Sleep.pm.
+// Preloaded into the server to skew its wall clock. The offset comes from the file named by
+// CHAOS_SHARED, which a test may change at any time. Timers use other clocks and are unaffected.
+// A test can also disable polling in one process: see test/harness/lib/Lease/Sleep.pm.
 #include <csignal>
 #include <cstdint>
 #include <cstdio>
@@ -26,7 +26,7 @@ const volatile std::int64_t *map_offset() {
     return memory == MAP_FAILED ? &none : static_cast<const std::int64_t *>(memory);
 }
 
-// A server process works in the data directory, where the test creates this file.
+// The path is relative to the data directory, where the test creates this file.
 bool is_polling_disabled() {
     char path[32];
     std::snprintf(path, sizeof(path), "no_polling.%d", getpid());
@@ -52,8 +52,8 @@ extern "C" __attribute__((visibility("default"))) int gettimeofday(timeval *time
     constexpr std::int64_t second = 1000000;
     timespec real = {};
     std::int64_t shift = 0;
-    // The offset of that very instant. A process that pauses in between would read what no clock
-    // showed.
+    // Retry if the offset changed. Otherwise, a process descheduled between the two reads could
+    // return a time that the skewed clock never showed.
     do {
         shift = *offset;
         clock_gettime(CLOCK_REALTIME, &real);
