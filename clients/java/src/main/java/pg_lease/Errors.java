@@ -2,12 +2,15 @@ package pg_lease;
 
 import java.sql.SQLException;
 import java.util.Objects;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.postgresql.util.PSQLException;
 
 /** Classifies the driver's errors, and defines the errors that stay inside the library. */
 final class Errors {
   static final String LOCKED = "55P03";
+
+  private static final Pattern FROM_URL_ON = Pattern.compile("(jdbc:|\\w+://).*");
 
   private Errors() {
   }
@@ -63,12 +66,24 @@ final class Errors {
         : new ConnectionError(error.getMessage(), error);
   }
 
+  /** Describes an error of the application, whose toString() may itself fail. */
+  static String describe(Throwable error) {
+    try {
+      return Objects.requireNonNull(error.toString());
+    } catch (Throwable unprintable) {
+      return error.getClass().getName();
+    }
+  }
+
   /** Returns the message of an error and the server's detail, without hints and context. */
   static String oneLine(Throwable error) {
     String line = String.valueOf(error.getMessage()).strip().lines().findFirst().orElse("");
-    String detail = error instanceof PSQLException psql && psql.getServerErrorMessage() != null
-        ? psql.getServerErrorMessage().getDetail() : null;
-    return detail == null ? line : line + ". " + detail.replace('\n', ' ');
+    if (error instanceof PSQLException psql && psql.getServerErrorMessage() != null) {
+      String detail = psql.getServerErrorMessage().getDetail();
+      return detail == null ? line : line + ". " + detail.replace('\n', ' ');
+    }
+    // Drivers and pools quote a URL that they reject, together with its password.
+    return FROM_URL_ON.matcher(line).replaceFirst("$1...");
   }
 
   /** Returns the driver's exception, as if it came from this thread. */

@@ -38,7 +38,7 @@ final class Events {
     try {
       listener.accept(event);
     } catch (Throwable error) {
-      errors.warn("onEvent failed: " + error, error);
+      errors.warn("onEvent failed: " + Errors.describe(error), error);
     }
   }
 

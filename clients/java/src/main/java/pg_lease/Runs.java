@@ -157,7 +157,7 @@ final class Runs {
    */
   void fail(Throwable cause) {
     if (!tenure.isStopped()) {
-      String detail = cause.toString().replace('\0', ' ');
+      String detail = Errors.describe(cause).replace('\0', ' ');
       failureRecord = Background.start(Executors.callable(() -> recordFailure(detail)));
       Background.endsBy(failureRecord, Clock.now() + Timeouts.FAILURE_RECORD_TIMEOUT);
     }

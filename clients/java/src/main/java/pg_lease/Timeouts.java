@@ -169,7 +169,7 @@ final class Timeouts {
   static final long CLOCK_TOLERANCE = 10 * MILLISECOND;
   /** A comparison of the clocks that takes this long is inexact, so it is repeated. */
   static final long CLOCK_COMPARISON_TIMEOUT = MILLISECOND;
-  /** If the system cannot start a thread, the task is retried after this delay. */
+  /** If the system has no thread or memory left, the task is retried after this delay. */
   static final long THREAD_RETRY_DELAY = 100 * MILLISECOND;
   /** An idle background thread exits after this time, so that an unused library has no threads. */
   static final long THREAD_IDLE_TIMEOUT = 15 * SECOND;

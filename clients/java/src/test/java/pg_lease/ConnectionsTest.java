@@ -14,6 +14,7 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -88,6 +89,30 @@ final class ConnectionsTest extends Fixture {
     Throwable error = assertThrows(IllegalArgumentException.class,
         () -> new Leases("jdbc:unknown:jobs?password=sesame", null, null));
     assertFalse((error + " " + error.getCause()).contains("sesame"));
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"jdbc:postgresql:jobs?password=sesame%", "postgres://app:sesame@/jobs"})
+  void logOmitsUrlThatTheDriverRejects(String wrong) throws Exception {
+    Queue<String> urls = new ConcurrentLinkedQueue<>(List.of(wrong));
+    Leases others = closing(new Leases(
+        () -> DriverManager.getConnection(Objects.requireNonNullElse(urls.poll(), URL))));
+    others.acquire("password", TTL).release();
+    assertTrue(hasLogged("could not acquire"));
+    assertFalse(hasLogged("sesame"));
+  }
+
+  @Test
+  void transactionOfConnectionCheckDoesNotKeepRunUncommitted() throws Exception {
+    Leases others = closing(new Leases(() -> {
+      Connection db = connect();
+      db.setAutoCommit(false);
+      Session.firstValue(db, "SELECT 1");
+      return db;
+    }));
+    Leases.Options once = OPTIONS.once("key");
+    assertTrue(others.run("checked", once, lease -> assertEquals("held", state("checked"))));
+    assertFalse(leases.run("checked", once, NEVER));
   }
 
   @Test
