@@ -119,7 +119,7 @@ public final class Lease implements AutoCloseable {
   /**
    * Registers a function that runs once, on a separate thread, if the lease is lost while you are
    * using it. Use it to stop code that ignores interrupts, for example with
-   * {@code lease.onLost(statement::cancel)}.
+   * {@code lease.onLost(statement::cancel)}. The function stays registered until the lease ends.
    *
    * <p>On a busy machine, that thread can start after the lease has expired. The interrupt that
    * {@code run} sends needs no new thread, so it arrives on time.

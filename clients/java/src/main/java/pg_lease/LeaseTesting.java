@@ -25,9 +25,11 @@ public final class LeaseTesting {
 
   /**
    * Frees all leases of this role in the database, ends their cooling, and forgets their runs. Code
-   * that still holds a lease from this object is notified of the loss.
+   * that still holds a lease from this object is notified of the loss, but the calling thread is
+   * not interrupted.
    */
   public static void freeAll(Leases leases) throws SQLException, InterruptedException {
+    leases.tenures.disableOwnInterrupts();
     leases.tenures.loseAll(REASON);
     List<Object> names = List.of((Object[]) leases.execute(LIST_HELD));
     // The server's lock table is limited, so the leases are freed in batches.

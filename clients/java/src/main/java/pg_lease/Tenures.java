@@ -83,6 +83,12 @@ final class Tenures {
     }
   }
 
+  /** Keeps the loss of the leases that this thread now holds from interrupting it. */
+  void disableOwnInterrupts() {
+    all.stream().filter(tenure -> tenure.acquirer == Thread.currentThread())
+        .forEach(tenure -> tenure.setLossSignal(() -> { }));
+  }
+
   /** Signals a loss for every lease that is in use. */
   void loseAll(String reason) {
     all.stream().filter(Tenure::isInUse).forEach(tenure -> tenure.lose(reason));

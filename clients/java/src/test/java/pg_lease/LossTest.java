@@ -10,8 +10,12 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.Semaphore;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.postgresql.util.PSQLException;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -41,6 +45,48 @@ final class LossTest extends Fixture {
         throw new IllegalStateException(error);
       }
     }));
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"inner outer", "outer inner", "inner"})
+  void outerJobStaysInterruptedIfItsOwnLeaseIsLost(String losses) {
+    assertThrows(Lost.class, () -> leases.run("outer", TTL, outer -> {
+      Lost lost = assertThrows(Lost.class, () -> leases.run("inner", TTL, inner -> {
+        for (String name : losses.split(" ")) {
+          LeaseTesting.lose(leases, name);
+        }
+      }));
+      assertEquals(losses.contains("outer"), Thread.currentThread().isInterrupted());
+      throw lost;
+    }));
+  }
+
+  @Test
+  void staleOnLostFunctionsDelayNeitherTheNewestNorOtherLeases() throws Exception {
+    int count = 86_400;
+    Semaphore finished = new Semaphore(0);
+    Lease leader = leases.acquire("leader", SHORT_TTL);
+    final Lease unrelated = leases.acquire("unrelated", SHORT_TTL);
+    for (int i = 0; i < count; i++) {
+      leader.onLost(finished::release);
+    }
+    CompletableFuture<Integer> beforeNewest = new CompletableFuture<>();
+    leader.onLost(() -> beforeNewest.complete(finished.availablePermits()));
+    sql("SELECT lease_break('leader')");
+    assertTrue(beforeNewest.get() < count / 2);
+    finished.acquire(count);
+    unrelated.release();
+  }
+
+  @Test
+  void onLostFunctionsRunConcurrently() throws Exception {
+    Lease lease = leases.acquire("blocking", TTL);
+    CyclicBarrier all = new CyclicBarrier(4);
+    for (int i = 1; i < all.getParties(); i++) {
+      lease.onLost(all::await);
+    }
+    LeaseTesting.lose(leases, "blocking");
+    all.await();
   }
 
   @Test

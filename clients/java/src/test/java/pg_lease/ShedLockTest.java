@@ -1,7 +1,9 @@
 package pg_lease;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.sql.Connection;
 import java.time.Duration;
@@ -60,6 +62,55 @@ final class ShedLockTest extends Fixture {
     assertThrows(InterruptedException.class, () -> Thread.sleep(20_000));
     assertEquals(Optional.empty(), lock.extend(TTL, Duration.ZERO));
     lock.unlock();
+  }
+
+  @Test
+  void unlockOfLostTaskLeavesTheInterruptForAnotherLostTask() {
+    SimpleLock first = provider.lock(task("first", 30, 0)).orElseThrow();
+    final SimpleLock second = provider.lock(task("second", 30, 0)).orElseThrow();
+    LeaseTesting.lose(leases, "first");
+    LeaseTesting.lose(leases, "second");
+    first.unlock();
+    boolean isInterrupted = Thread.currentThread().isInterrupted();
+    second.unlock();
+    assertTrue(isInterrupted);
+  }
+
+  @Test
+  void forgottenLockInterruptsItsThreadOnlyOnce() {
+    closing(provider.lock(task("forgotten", 30, 0)).orElseThrow()::unlock);
+    LeaseTesting.lose(leases, "forgotten");
+    assertTrue(Thread.interrupted());
+    SimpleLock next = provider.lock(task("next", 30, 0)).orElseThrow();
+    LeaseTesting.lose(leases, "next");
+    next.unlock();
+    assertFalse(Thread.interrupted());
+  }
+
+  @Test
+  void freeAllFreesLockOfItsOwnThread() throws Exception {
+    closing(provider.lock(task("forgotten", 30, 0)).orElseThrow()::unlock);
+    LeaseTesting.freeAll(leases);
+    assertFalse(Thread.interrupted());
+    assertTrue(LeaseLockProvider.lease().lost());
+    assertEquals("free", state("forgotten"));
+  }
+
+  @Test
+  void freeAllInterruptsOtherThreads() {
+    closing(provider.lock(task("running", 30, 0)).orElseThrow()::unlock);
+    Background.start(() -> {
+      LeaseTesting.freeAll(leases);
+      return null;
+    }).join();
+    assertTrue(Thread.interrupted());
+  }
+
+  @Test
+  void freeAllReportsInterruptOfTheApplication() {
+    closing(provider.lock(task("forgotten", 30, 0)).orElseThrow()::unlock);
+    Thread.currentThread().interrupt();
+    assertThrows(InterruptedException.class, () -> LeaseTesting.freeAll(leases));
   }
 
   @Test
