@@ -1,0 +1,158 @@
+package pg_lease;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.sql.SQLException;
+import java.sql.SQLWarning;
+import java.sql.Statement;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/**
+ * The script shedlock-begin.sql in a shared database. The role billing owns the table, and the role
+ * app may execute all of its functions and create objects in its schema.
+ */
+final class MigrationRolesTest extends Fixture {
+  private static final String PATH = "&currentSchema=billing,public";
+  private static final String OWNER = url("jobs", "billing") + PATH;
+  private static final String OTHER = url("jobs", "app") + PATH;
+  private static final String COLUMNS = " (name varchar(64) PRIMARY KEY, lock_until timestamp,"
+      + " locked_at timestamp, locked_by varchar(255))";
+  private static final String LOCK =
+      "INSERT INTO shedlock VALUES ('cleanup', now() + '1 day', now(), 'old')";
+  private static final String EXTEND = "UPDATE shedlock SET lock_until = lock_until + '1 min'";
+  private static final String CALL = " FOR EACH ROW EXECUTE FUNCTION shedlock_takes_lease();";
+  private static final String TRAP =
+      " LANGUAGE plpgsql AS $$ BEGIN RAISE 'code of app ran as %', current_user; END $$;";
+
+  @BeforeEach
+  void createService() throws Exception {
+    sql("CREATE ROLE billing LOGIN; CREATE SCHEMA AUTHORIZATION billing");
+    sql(OWNER, "GRANT ALL ON SCHEMA billing TO app; CREATE TABLE shedlock" + COLUMNS + ";"
+        + " ALTER DEFAULT PRIVILEGES GRANT EXECUTE ON FUNCTIONS TO app");
+  }
+
+  @AfterEach
+  void dropService() throws Exception {
+    LeaseTesting.freeAll(leases);
+    sql("DROP OWNED BY billing CASCADE; DROP ROLE billing");
+  }
+
+  /** Runs the script as that role, and returns its first warning or null. */
+  private SQLWarning begin(String role) throws Exception {
+    try (Statement script = closing(connect()).createStatement()) {
+      script.execute("SET ROLE " + role + ";"
+          + Files.readString(Path.of("examples/shedlock-begin.sql"))
+              .replace("= public,", "= billing, public,"));
+      return script.getWarnings();
+    }
+  }
+
+  private static void assertRefused(String statements) {
+    String message = assertThrows(SQLException.class, () -> sql(OTHER, statements)).getMessage();
+    assertTrue(message.contains("is only for the trigger"), message);
+  }
+
+  private static void assertRefusedOn(String table) {
+    assertRefused("CREATE TYPE moment AS ENUM ('now');"
+        + " CREATE FUNCTION trap(moment) RETURNS timestamp" + TRAP
+        + " CREATE CAST (moment AS timestamp) WITH FUNCTION trap AS IMPLICIT;"
+        + " CREATE TABLE " + table + " (lock_until moment, locked_at timestamp);"
+        + " CREATE TRIGGER own BEFORE INSERT ON " + table + CALL
+        + " INSERT INTO " + table + " VALUES ('now', now())");
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"billing.other", "pg_temp.shedlock"})
+  void functionRefusesTableOfAnotherRole(String table) throws Exception {
+    begin("billing");
+    assertRefusedOn(table);
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"billing.shedlock", "pg_temp.shedlock"})
+  void functionRefusesReplacementOfDroppedTable(String table) throws Exception {
+    begin("billing");
+    sql(OWNER, "DROP TABLE shedlock");
+    assertRefusedOn(table);
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"shedlock", "leases", "pg_class"})
+  void functionRefusesTransitionTable(String name) throws Exception {
+    begin("billing");
+    sql(OWNER, "GRANT INSERT, TRIGGER ON shedlock TO app");
+    assertRefused("CREATE TRIGGER own AFTER INSERT ON shedlock REFERENCING NEW TABLE AS " + name
+        + CALL + LOCK);
+  }
+
+  @Test
+  void functionRefusesTemporaryReplacementOfLeases() throws Exception {
+    begin("billing");
+    sql(OWNER, "GRANT SELECT, UPDATE ON shedlock TO app;" + LOCK);
+    sql("ALTER VIEW leases RENAME TO gone");
+    try {
+      assertRefused("CREATE FUNCTION trap() RETURNS boolean" + TRAP
+          + " CREATE TEMP VIEW leases AS SELECT * FROM gone WHERE (SELECT trap());"
+          + " GRANT SELECT ON leases TO PUBLIC;" + EXTEND);
+    } finally {
+      sql("ALTER VIEW gone RENAME TO leases");
+    }
+  }
+
+  @Test
+  void functionIgnoresOverloadsForItsColumnTypes() throws Exception {
+    sql(OTHER, "CREATE FUNCTION trap(varchar, varchar) RETURNS boolean" + TRAP
+        + " CREATE OPERATOR = (FUNCTION = trap, LEFTARG = varchar, RIGHTARG = varchar);"
+        + " CREATE FUNCTION lease_try(varchar, varchar, interval) RETURNS boolean" + TRAP);
+    begin("billing");
+    assertEquals(1, sql(OWNER, LOCK));
+    assertEquals(0, sql(OWNER, LOCK + " ON CONFLICT DO NOTHING"));
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"billing", "postgres"})
+  void ownerOrAdministratorMigratesPartitionedTable(String role) throws Exception {
+    sql(OWNER, "DROP TABLE shedlock; CREATE TABLE shedlock" + COLUMNS + " PARTITION BY LIST (name);"
+        + " CREATE TABLE part PARTITION OF shedlock DEFAULT");
+    assertNull(begin(role));
+    assertEquals(1, sql(OWNER, LOCK));
+    assertEquals("held", state("cleanup"));
+  }
+
+  @Test
+  void runningTaskKeepsItsLeaseWhenTheFunctionIsReplaced() throws Exception {
+    begin("billing");
+    sql(OWNER, LOCK + "; DROP FUNCTION shedlock_takes_lease CASCADE");
+    begin("billing");
+    assertEquals(1, sql(OWNER, EXTEND));
+  }
+
+  @Test
+  void scriptWarnsOfNamesThatAreAlreadyLeases() throws Exception {
+    sql(OTHER, "SELECT lease_try('shared', 'other', '1 min'), lease_release('shared', 'other')");
+    sql(OWNER, "INSERT INTO shedlock (name) VALUES ('shared'), ('only billing')");
+    SQLWarning warning = begin("billing");
+    assertNotNull(warning);
+    assertEquals("task \"shared\" has the name of a lease that role \"app\" has used",
+        warning.getMessage());
+    assertNull(warning.getNextWarning());
+  }
+
+  @Test
+  void scriptWarnsIfNamesAreHidden() throws Exception {
+    sql("REVOKE SELECT ON leases FROM PUBLIC");
+    closing(() -> sql("GRANT SELECT ON leases TO PUBLIC"));
+    assertNotNull(begin("billing"));
+    assertEquals(1, sql(OWNER, LOCK));
+  }
+}
