@@ -35,7 +35,7 @@ constexpr const char *schema_source =
     "  AND p.proname OPERATOR(pg_catalog.=) 'lease_try'"
     "  AND 'search_path=lease_internal, pg_temp' OPERATOR(pg_catalog.=) ANY (p.proconfig) LIMIT 1),"
     " (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p WHERE p.oid OPERATOR(pg_catalog.=)"
-    "  pg_catalog.to_regprocedure('lease_try(text,text,interval)')))";
+    "  pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,interval)')))";
 
 // An SQL_ASCII database may contain bytes that the server would refuse to send as UTF-8. Other
 // databases get no set_config, because RDS Proxy pins a connection that has sent it.
