@@ -131,8 +131,7 @@ bool Acquisition::acquire_leases() {
         if (response.ok)
             tenure_.tokens = read_tokens(*response.rows[0][0]);
         if (response.ok && options_.note)
-            response = requests_.exec({for_each_lease("@.lease_set_note(l.name, $3, $4, l.token)"),
-                                       lease_parameters(tenure_, options_.note)});
+            response = request_note();
         if (response.ok) {
             may_be_held_ = true;
             tenure_.counted_from = sent_at;
@@ -163,6 +162,19 @@ Response Acquisition::request_grant() {
     if (!multi)
         grant.parameters.push_back(options_.owner_is_shared ? Value(only_new_tenure) : Value());
     return left == 0 ? requests_.exec(grant) : requests_.exec_blocking(grant);
+}
+
+// A failure rolls back the grant too, so the caller repeats both.
+Response Acquisition::request_note() {
+    const Statement note = {for_each_lease("@.lease_set_note(l.name, $3, $4, l.token)"),
+                            lease_parameters(tenure_, options_.note)};
+    Response response = requests_.exec(note);
+#ifndef LIBPQ_HAS_PIPELINING
+    // Here the grant has committed, and with --owner, another attempt would conflict with it.
+    while (requests_.back_off(response))
+        response = requests_.exec(note);
+#endif
+    return response;
 }
 
 // Throws after a failed attempt, unless the run has no --wait and the server is in a recovery

@@ -25,6 +25,7 @@ private:
     KeyState check_key();
     bool acquire_leases();
     Response request_grant();
+    Response request_note();
     void wait_for_recovery();
     bool start_run();
     bool request_start();

@@ -1,11 +1,20 @@
 #include "leasectl/run/requests.hpp"
 
 #include "leasectl/db/password.hpp"
+#include "leasectl/os/random.hpp"
 #include "leasectl/text/log.hpp"
 
 #include <unistd.h>
 
 namespace leasectl {
+
+namespace {
+
+constexpr const char *serialization_failure = "40001";
+constexpr int max_serialization_retries = 40;
+constexpr Usec backoff_step = 5 * millisecond; // All retries together sleep for about two seconds.
+
+} // namespace
 
 Requests::Requests(RunOptions &options, Session &session, Signals &signals)
     : options_(options), session_(session), signals_(signals), pooler_check_(options.connection),
@@ -93,12 +102,25 @@ void Requests::handle_failure(const Response &failure, const std::string &messag
     throw_if_signaled();
     if (is_final_error(failure.sqlstate))
         throw Failure(status_of_error(failure.sqlstate), message);
+    if (back_off(failure))
+        return;
     // The retries after the wait are not logged unless they outlast the in-doubt timeout.
     const Usec now = boot_now();
     const bool is_prolonged = now < retry_until_ && now - until_ >= in_doubt_timeout(options_.ttl);
     if (outage_.add(failure.error) && (now < until_ || is_prolonged))
         say("retrying: " + failure.error);
     session_.close();
+}
+
+// The delay is random, because jobs that cron has started together would collide again.
+bool Requests::back_off(const Response &response) {
+    if (response.sqlstate != serialization_failure || response.disconnected ||
+        serialization_retries_ == max_serialization_retries)
+        return false;
+    serialization_retries_++;
+    sleep_until(boot_now() +
+                serialization_retries_ * static_cast<Usec>(random_number() % backoff_step));
+    return true;
 }
 
 void Requests::pause_until(Usec end) {

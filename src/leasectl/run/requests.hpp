@@ -35,8 +35,13 @@ public:
     Response exec_blocking(Statement statement);
     Usec sent_at() const { return sent_at_; } // when the last statement was sent
 
-    // Throws with this message if the error is permanent. Otherwise closes the session for a retry.
+    // Throws with this message if the error is permanent. Otherwise prepares for a retry, which
+    // needs a new session unless back_off() allows it.
     void handle_failure(const Response &failure, const std::string &message);
+
+    // After a serialization failure, sleeps briefly and returns true, a limited number of times.
+    // Unrelated leases can cause that failure, so the caller retries even after the wait has ended.
+    bool back_off(const Response &response);
 
     // Sleeps without a connection.
     void pause_until(Usec end);
@@ -60,6 +65,7 @@ private:
     Usec lost_at_ = 0; // when the first response after the wait was lost, or else the latest one
     Usec open_at_ = 0; // earliest time of the next connection attempt
     Usec sent_at_ = 0;
+    int serialization_retries_ = 0;
     int signal_ = 0;          // the signal that has interrupted the wait, or 0
     Usec give_up_at_ = never; // when to stop waiting for a response after that signal
 };
