@@ -40,6 +40,36 @@ paste($_) for warned('expired') =~ /this warning: (.*)/g;
 is(sql(q{SELECT state, count(*) FROM leases GROUP BY state}), 'free|' . @names, 'the suggested run works for any name');
 ok(!-e "$dir/X", 'no suggested command runs a part of a name');
 
+# SQL_ASCII allows the first byte of a UTF-8 sequence directly before a quote.
+sql(q{CREATE DATABASE bytes TEMPLATE template0 ENCODING 'SQL_ASCII'; CREATE ROLE guest LOGIN});
+Lease::Node::install($node, 'bytes');
+my @invalid_names = ("\xc2'; CREATE TABLE injected (); --", "\xc2\\", "end\xc2", "\xe2'\n");
+leasectl(qw(-d bytes run --keep 1h), $_, 'true') for @invalid_names;
+paste("PGDATABASE=bytes $_") for map { leasectl(qw(-d bytes run -v), $_, 'true') =~ /now, run: (.*)/ } @invalid_names;
+is($node->safe_psql('bytes', q{SELECT count(*) FROM leases WHERE state = 'free'}), scalar @invalid_names, 'the suggested reopen works for invalid UTF-8');
+like(leasectl(qw(-d bytes ls)), qr/^\xc2'; CREATE/m, 'ls keeps the quote after an invalid byte');
+$node->safe_psql('bytes', q{UPDATE dist_lock SET min_margin = '1 s'});
+$node->psql('bytes', "SET client_encoding = UTF8;\n$_") for warned('margins', qw(-d bytes)) =~ /this warning: (.*)/g;
+is($node->safe_psql('bytes', q{SELECT to_regclass('injected')}), '', 'the suggested UPDATE runs no part of such a name');
+is($node->safe_psql('bytes', 'SELECT count(min_margin) FROM dist_lock'), 0, 'the suggested UPDATE works for invalid UTF-8');
+
+for my $expiry ('infinity', '-infinity')
+{
+	$node->safe_psql('bytes', "UPDATE dist_lock SET owner = 'forever', expiry = '$expiry', min_margin = '20 s'");
+	like(leasectl(qw(doctor -d bytes -U guest)), qr/^0\|.*^ok +margins/ms, "an ordinary role's doctor accepts the expiry $expiry");
+}
+
+for my $case ([ 'SELECT ON leases' ], [ 'SELECT ON lease_waiters' ], [ 'EXECUTE ON FUNCTION lease_activity' ], [ 'EXECUTE ON FUNCTION lease_try, lease_fence', '--conformance' ])
+{
+	my ($privilege, @options) = @$case;
+	my @doctor = (qw(doctor -d bytes -U guest), @options);
+	$node->safe_psql('bytes', "REVOKE $privilege FROM PUBLIC, guest");
+	my $refusal = leasectl(@doctor);
+	like($refusal, qr/^77\|.*can run: /s, "@doctor says how to get $privilege");
+	$node->safe_psql('bytes', join ';', $refusal =~ /can run: (.*)/g);
+	like(leasectl(@doctor), qr/^[01]\|ok /, 'the suggested statements let it finish');
+}
+
 sql('CREATE ROLE app LOGIN; CREATE ROLE app_clone LOGIN IN ROLE app');
 leasectl(qw(run rotated -U app_clone true));
 like(warned('rights'), qr/^role app cannot renew the leases of its member app_clone; if password rotation alternates between them: ALTER ROLE app_clone SET role = app\z/, 'doctor names logins that alternate');

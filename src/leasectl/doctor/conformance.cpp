@@ -109,10 +109,7 @@ void Conformance::clean_up() {
 
 } // namespace
 
-std::vector<Row> check_promises(ConnectionOptions &options, unsigned seed) {
-    options.quiet = true;
-    Client client(options);
-    client.connect();
+std::vector<Row> check_promises(ConnectionOptions &options, Client &client, unsigned seed) {
     // Behind a table lock, every test would time out and report its guarantee as broken.
     Reader(client).exec_or_give_up({"SELECT FROM @.leases LIMIT 0", {}});
     if (const std::optional<RecoveryPeriod> period = find_recovery_period(client.session()))

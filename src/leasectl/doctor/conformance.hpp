@@ -2,7 +2,7 @@
 // managed service or another engine before relying on it.
 #pragma once
 
-#include "leasectl/db/session.hpp"
+#include "leasectl/db/client.hpp"
 
 #include <vector>
 
@@ -10,6 +10,6 @@ namespace leasectl {
 
 // Uses new lease names, and deletes their rows at the end. The seed selects the order of the calls.
 // Returns a row for each promise: its name, "ok", "broken" or "skipped", and a message.
-std::vector<Row> check_promises(ConnectionOptions &options, unsigned seed);
+std::vector<Row> check_promises(ConnectionOptions &options, Client &client, unsigned seed);
 
 } // namespace leasectl

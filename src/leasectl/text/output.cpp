@@ -1,6 +1,7 @@
 #include "leasectl/text/output.hpp"
 
 #include "leasectl/os/exit_status.hpp"
+#include "leasectl/text/utf8.hpp"
 
 #include <algorithm>
 #include <cerrno>
@@ -8,30 +9,6 @@
 #include <cstring>
 
 namespace leasectl {
-
-namespace {
-
-// Returns the length of the UTF-8 sequence at this position, or 0 if it is not valid.
-std::size_t sequence_length(const std::string &text, std::size_t at) {
-    const auto byte = [&](std::size_t i) {
-        return i < text.size() ? static_cast<unsigned char>(text[i]) : 0U;
-    };
-    const unsigned first = byte(at);
-    if (first < 0x80)
-        return 1;
-    const std::size_t length = first >= 0xf0 ? 4 : first >= 0xe0 ? 3 : 2;
-    if (first < 0xc2 || first > 0xf4)
-        return 0;
-    for (std::size_t i = 1; i < length; i++)
-        if ((byte(at + i) & 0xc0U) != 0x80)
-            return 0;
-    const unsigned next = byte(at + 1);
-    const bool overlong = (first == 0xe0 && next < 0xa0) || (first == 0xf0 && next < 0x90);
-    const bool too_far = (first == 0xed && next >= 0xa0) || (first == 0xf4 && next >= 0x90);
-    return overlong || too_far ? 0 : length;
-}
-
-} // namespace
 
 std::string json_string(const std::string &text) {
     std::string out = "\"";

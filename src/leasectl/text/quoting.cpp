@@ -1,6 +1,7 @@
 #include "leasectl/text/quoting.hpp"
 
 #include "leasectl/text/log.hpp"
+#include "leasectl/text/utf8.hpp"
 
 #include <cstdio>
 #include <cstring>
@@ -16,7 +17,8 @@ std::string replaced(const std::string &text, char special, const std::string &b
     return out;
 }
 
-// Returns the inside of $'...'. A shell that lacks this syntax still sees one harmless string.
+// Returns the inside of E'...' or $'...'. A shell that lacks this syntax still sees one harmless
+// string.
 std::string in_octal(const std::string &text) {
     std::string out;
     for (const char each : text) {
@@ -32,7 +34,7 @@ std::string in_octal(const std::string &text) {
 } // namespace
 
 std::string shell_word(const std::string &text) {
-    if (printable(text) != text)
+    if (printable(text) != text || !is_utf8(text))
         return "$'" + in_octal(text) + "'";
     if (text.find_first_of("\"$`\\!") != std::string::npos)
         return "'" + replaced(text, '\'', "'\\''") + "'";
@@ -50,6 +52,9 @@ std::string shell_operands(const std::vector<std::string> &operands) {
 }
 
 std::string sql_literal(const std::string &text) {
+    // A terminal or psql could take an invalid byte and the quote after it for one character.
+    if (!is_utf8(text))
+        return "E'" + in_octal(text) + "'";
     const std::string plain = replaced(text, '\'', "''");
     const std::string escaped = printable(replaced(plain, '\\', "\\\\"), "\\u00");
     return (escaped == plain ? "'" : "E'") + escaped + "'";
