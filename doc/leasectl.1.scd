@@ -23,7 +23,7 @@ leasectl - run commands under PostgreSQL leases, and manage those leases
 A lease is a named lock that expires unless it is renewed within its time to live (TTL). Leases live in a PostgreSQL database that has the *lease* extension or the hosted script.
 
 *leasectl run* acquires the lease _NAME_, renews it while the command runs, and then releases it. If the lease is lost or cannot be renewed, *leasectl* terminates the command
-before the lease expires, so only one machine runs it at a time. The other subcommands inspect and manage leases. *--version* prints the major, minor and patch version.
+before the lease expires, so only one machine runs it at a time. The other subcommands inspect and manage leases.
 
 # EXAMPLES
 
@@ -198,7 +198,7 @@ END
 	- *durability*: *fsync* and *full_page_writes* are on. Neon, where *synchronous_standby_names* is *walproposer*, needs neither.
 	- *replication*: if there are standbys, one is synchronous or a recovery period is configured. Logical replication clients, such as Debezium, do not count as standbys. A synchronous standby together with *lease.recovery_grace* gets a hint, because renewals then do not wait for it.
 	- *extension*: it is installed and up to date. Also shows the settings in effect.
-	- *library*: a hint if the loaded *lease.so* lacks the security fixes of 1.7.1.
+	- *library*, *sql*: a hint if the loaded *lease.so* lacks the security fixes of 1.7.1, or the installed SQL those of 1.8.
 	- *recovery*: the server is not in a recovery period.
 	- *waiters*: with the hosted script, the server detects waiters that have disconnected.
 	- *rights*: web API roles have no access, no function or view gives back access that was revoked, and users that alternate during password rotation act as the same role. No trigger on the lease tables can make calls fail, or uses a function of a role without the table owner's privileges. Other roles with TRIGGER or REFERENCES get a hint, which *SECURITY.md* explains.
@@ -266,6 +266,8 @@ A failure or a lost lease uses an attempt, and a waiting machine or the next sta
 
 During an outage, *run*, *watch* and *--watch* keep reconnecting. *doc/failover.md* gives the longest outage that a command can survive.
 Behind a pooler, proxy or NAT, a waiting run occasionally opens a second connection to check that its wait is still alive.
+
+*run* briefly retries serialization failures, even without *--wait*.
 
 If one connection hangs, *run* repeats the request on a new one, with two exceptions. With *--owner*, a hanging acquisition exits with 69, because the lease might belong to another run.
 The start of a recorded run is repeated only with a TTL above 10 seconds, and not after *--within*. If that start fails, *run* says how to rerun the job.

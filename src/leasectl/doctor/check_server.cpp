@@ -4,6 +4,9 @@
 #include "leasectl/doctor/examination.hpp"
 #include "leasectl/text/log.hpp"
 
+#include <sstream>
+#include <utility>
+
 namespace leasectl {
 
 namespace {
@@ -54,6 +57,13 @@ std::string with_next_step(const Response &failure) {
     if (failure.sqlstate == insufficient_privilege)
         return failure.error + "; grant that privilege, or run doctor as another role";
     return failure.error + "; check the server log";
+}
+
+std::pair<int, int> major_and_minor(const std::string &version) {
+    std::pair<int, int> numbers;
+    char dot = 0;
+    std::istringstream(version) >> numbers.first >> dot >> numbers.second;
+    return numbers;
 }
 
 } // namespace
@@ -109,8 +119,8 @@ bool Examination::extension() {
         warn("extension", "not installed in database " + database + ": " + how_to_install);
         return false;
     }
-    const std::string version =
-        here ? "version " + *here : "hosted script version " + script_version_.value_or("1.1");
+    sql_version_ = here.value_or(script_version_.value_or("1.1"));
+    const std::string version = (here ? "version " : "hosted script version ") + sql_version_;
     if (!first_call_.ok) {
         warn("extension", version + " in database " + database +
                               ", but calling lease_token failed: " + with_next_step(first_call_));
@@ -137,6 +147,20 @@ void Examination::library() {
                         "roles crash the server or gain privileges; install 1.7.1 or later, and "
                         "restart the server (unless lease is preloaded, it is enough that all old "
                         "sessions and the keeper end)");
+}
+
+void Examination::sql_fixes() {
+    if (major_and_minor(sql_version_) >= std::pair(1, 8))
+        return;
+    std::string remedy = "run the current lease-hosted-plain.sql";
+    if (client_.session().is_extension())
+        remedy = "install 1.8 or later, and run ALTER EXTENSION lease UPDATE";
+    else if (!probe("SELECT FROM pg_extension WHERE extname = 'lease_hosted'").empty())
+        remedy =
+            "run the current lease-tle-update.sql, and then ALTER EXTENSION lease_hosted UPDATE";
+    hint("sql", "version " + sql_version_ +
+                    " lacks the security fixes of 1.8, so ordinary roles may gain privileges; " +
+                    remedy);
 }
 
 void Examination::durability() {

@@ -22,6 +22,7 @@ void Examination::run_checks() {
     if (!extension())
         return;
     library();
+    sql_fixes();
     recovery();
     dead_waiters();
     triggers();

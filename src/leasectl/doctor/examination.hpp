@@ -21,6 +21,7 @@ private:
     void refused_settings(const std::vector<Notice> &notices);
     bool extension(); // returns false if the checks that use the extension are impossible
     void library();
+    void sql_fixes();
     void durability();
     void replication();
     void recovery();
@@ -73,6 +74,7 @@ private:
     Reader reader_;
     Response first_call_;        // the result of the first call to a lease function
     Value script_version_;       // the hosted script's version; NULL for 1.1
+    std::string sql_version_;    // the version of the extension or the hosted script
     std::string settings_;       // the settings in effect, formatted for a message
     std::string recovery_grace_; // empty if it is 0
     bool has_runs_ = false;      // the role can see at least one run
