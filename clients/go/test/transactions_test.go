@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"gorm.io/gorm"
 
 	"lease"
@@ -172,4 +173,62 @@ func TestFinishThatEndsWithTheContextIsNoSuccessThoughALaterFenceStaysOpen(t *te
 			s.is(other.Commit(), nil)
 		}
 	}, "pgx/v5")
+}
+
+func TestCommitThatAReleaseCancelsIsNoSuccess(t *testing.T) {
+	test(t, func(s *stage) {
+		held := s.hold("job", time.Hour)
+		tx := must(s.db.BeginTx(held.ctx, nil))
+		s.is(held.Fence(held.ctx, tx), nil)
+		s.checkCancelledCommit(held, tx.Commit)
+	})
+}
+
+func TestCommitOfPgxThatAReleaseCancelsIsNoSuccess(t *testing.T) {
+	test(t, func(s *stage) {
+		pool := s.pgxpool("")
+		for _, name := range []string{"plain", "wrapped"} {
+			held, tx := s.hold(name, time.Hour), must(pool.Begin(background))
+			if name == "wrapped" {
+				tx = struct{ pgx.Tx }{tx}
+			}
+			s.is(lease.FencePgx(held.ctx, held.Lease, tx), nil)
+			s.checkCancelledCommit(held, func() error { return tx.Commit(held.ctx) })
+		}
+	}, "pgx/v5")
+}
+
+func (s *stage) checkCancelledCommit(held job, commit func() error) {
+	s.Helper()
+	s.is(held.Release(), nil)
+	err := commit()
+	if err == nil {
+		s.Fatal("the transaction has committed although its context was cancelled")
+	}
+	s.is(held.end(err), err)
+}
+
+func TestReleaseInsideOrAfterAFenceThatCommitsIsASuccess(t *testing.T) {
+	test(t, func(s *stage) {
+		held, tx := s.hold("inside", time.Hour), s.begin()
+		s.is(held.Fence(held.ctx, tx), nil)
+		s.is(held.Release(), nil)
+		s.is(held.end(tx.Commit()), nil)
+
+		held, tx = s.hold("after", time.Hour), s.begin()
+		s.is(held.Fence(held.ctx, tx), nil)
+		s.is(tx.Commit(), nil)
+		s.is(held.Release(), nil)
+		s.is(held.end(held.ctx.Err()), nil)
+	})
+}
+
+func TestFinishThatAReleaseCancelsSaysThatTheJobMayRunAgain(t *testing.T) {
+	test(t, func(s *stage) {
+		held := s.hold("job", time.Hour, lease.Once("key"))
+		tx := must(s.db.BeginTx(held.ctx, nil))
+		s.is(held.Finish(held.ctx, tx), nil)
+		s.contains(held.Release(), "the job may run again")
+		s.contains(held.end(tx.Commit()), "the job may run again")
+	})
 }
