@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"strconv"
 	"strings"
 )
@@ -74,6 +75,15 @@ func (e slowConnect) Unwrap() error { return e.error }
 
 func (e slowConnect) Error() string {
 	return e.error.Error() + " (raise connect_timeout to allow more time)"
+}
+
+// withoutURL replaces a driver's error about an invalid URL, because that error quotes the password.
+func withoutURL(err error) error {
+	var invalid *url.Error
+	if errors.As(err, &invalid) && invalid.Op == "parse" {
+		return errors.New("invalid connection URL: check its syntax, and percent-encode special characters")
+	}
+	return err
 }
 
 // quoteNames formats lease names for a message.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -64,4 +66,19 @@ func TestDeadlineEndsTheWaitForTheFirstLookAtThePool(t *testing.T) {
 		s.is(s.leases.Run(ctx, "job", time.Hour, idle), context.DeadlineExceeded)
 		s.equal(time.Since(began) < time.Second, "true")
 	}, "pgx/v5")
+}
+
+func TestInvalidURLDoesNotRevealItsPassword(t *testing.T) {
+	test(t, func(s *stage) {
+		s.dsn = os.ExpandEnv("postgres://secret:sesame%zz@$PGHOST:$PGPORT/") + s.database
+		own, borrowing := s.open(""), must(lease.OpenDB(s.pool(""), lease.Log(s.note)))
+		for _, s.leases = range []*lease.Leases{own, borrowing} {
+			err := s.run("job", lease.Wait(100*time.Millisecond))
+			s.leases.Close()
+			s.contains(err, "URL")
+			if text := err.Error() + s.log(); strings.Contains(text, "sesame") {
+				s.Fatal("the password appears in:", text)
+			}
+		}
+	}, allDrivers...)
 }
