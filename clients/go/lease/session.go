@@ -70,6 +70,13 @@ func (s *session) prepare(ctx context.Context, timeout time.Duration) error {
 }
 
 func (s *session) identify(ctx context.Context, timeout time.Duration) error {
+	// A transaction that a connector has left open would keep every lease uncommitted. On a borrowed connection, it may
+	// be the application's.
+	if !s.isBorrowed && s.txStatus() == txOpen {
+		if _, err := s.execute(ctx, timeout, statement{text: "COMMIT"}); err != nil {
+			return err
+		}
+	}
 	response, err := s.execute(ctx, timeout, statement{text: findServer})
 	if err != nil {
 		return err
@@ -123,7 +130,7 @@ func (s *session) sendPreferringAsync(ctx context.Context, statement statement) 
 
 // mayReleaseAsync is false if the application may have left a transaction open, because its commit must stay durable.
 func (s *session) mayReleaseAsync() bool {
-	return s.server.HasAsyncRelease && !s.server.hasAsyncFailed.Load() && (!s.isBorrowed || s.isOutsideTransaction())
+	return s.server.HasAsyncRelease && !s.server.hasAsyncFailed.Load() && (!s.isBorrowed || s.txStatus() == txIdle)
 }
 
 // send retries after a serialization failure, which the hosted script can cause above READ COMMITTED.

@@ -3,6 +3,7 @@ package test
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -107,4 +108,38 @@ func TestPoolWithAHookIsFollowedToItsNewRole(t *testing.T) {
 		s.is(held.end(nil), nil)
 		s.is(leader.end(nil), nil)
 	}, "pgx/v5")
+}
+
+// A forgetfulConnector sets up each new connection in a transaction, which it leaves open.
+type forgetfulConnector struct{ stage *stage }
+
+func (c forgetfulConnector) Driver() driver.Driver { return c.stage.db.Driver() }
+
+func (c forgetfulConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	conn, err := c.Driver().Open(c.stage.dsn)
+	if err == nil {
+		_, err = conn.(driver.ExecerContext).ExecContext(ctx, "BEGIN; SET ROLE app", nil)
+	}
+	return conn, err
+}
+
+func TestLeaseIsCommittedThoughTheConnectorLeavesATransactionOpen(t *testing.T) {
+	test(t, func(s *stage) {
+		s.use(lease.OpenConnector(forgetfulConnector{s}))
+		held := s.hold("job", time.Hour, lease.Once("key"))
+		s.equal(s.state("job"), "held")
+		s.equal(s.query("SELECT role::text FROM leases"), "app")
+		s.is(held.end(nil), nil)
+		s.equal(s.query("SELECT state FROM lease_runs"), "succeeded")
+	}, allDrivers...)
+}
+
+func TestTransactionOnABorrowedConnectionIsNotCommitted(t *testing.T) {
+	test(t, func(s *stage) {
+		pool := s.pool("")
+		must(pool.Exec("BEGIN; CREATE TABLE draft ()"))
+		s.use(lease.OpenDB(pool))
+		s.is(s.run("job"), nil)
+		s.equal(s.query("SELECT to_regclass('draft') IS NULL"), "true")
+	})
 }
