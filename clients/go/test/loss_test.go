@@ -1,6 +1,7 @@
 package test
 
 import (
+	"context"
 	"database/sql/driver"
 	"errors"
 	"fmt"
@@ -111,4 +112,17 @@ func TestFreeAllFreesHeldAndCoolingLeasesAndRunsOfItsRole(t *testing.T) {
 		}
 		s.equal(s.state("foreign"), "held")
 	})
+}
+
+func TestLossOfNestedLeasesCancelsTheOuterCallbackToo(t *testing.T) {
+	test(t, func(s *stage) {
+		outer := s.hold("outer", time.Hour)
+		s.is(s.leases.Run(outer.ctx, "inner", time.Hour, func(context.Context, *lease.Lease) error {
+			s.leases.Lose("inner")
+			s.leases.Lose("outer")
+			return nil
+		}), lease.ErrLost)
+		s.is(outer.ctx.Err(), context.Canceled)
+		s.is(outer.end(nil), lease.ErrLost)
+	}, "pgx/v5")
 }

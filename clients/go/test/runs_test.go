@@ -110,3 +110,15 @@ func TestKeyThatLooksLikeAPeriodWorksWithAWarning(t *testing.T) {
 		s.equal(s.log(), strings.Join(expected, "\n"))
 	}, "pgx/v5")
 }
+
+type unprintableError struct{}
+
+func (unprintableError) Error() string { panic("no message") }
+
+func TestErrorThatCannotBePrintedFailsTheRun(t *testing.T) {
+	test(t, func(s *stage) {
+		s.is(s.hold("job", time.Hour, lease.Once("key")).end(unprintableError{}), unprintableError{})
+		s.equal(s.query("SELECT state FROM lease_runs"), "failed")
+		s.equal(s.state("job"), "free")
+	}, "pgx/v5")
+}
