@@ -75,8 +75,14 @@ public:
         PQsetNoticeProcessor(
             connection_.get(), [](void *, const char *) {}, nullptr);
         const Duration timeout = std::max<Duration>(request.timeout, request.min_timeout);
-        const Response found =
-            query(find_server, {}, std::min(request.until, now() + timeout), request.interrupt);
+        const Instant until = std::min(request.until, now() + timeout);
+        // A transaction that the connect function has left open would keep every lease uncommitted.
+        if (PQtransactionStatus(connection_.get()) == PQTRANS_INTRANS) {
+            const Response committed = query_once("COMMIT", {}, until, request.interrupt);
+            if (!committed.is_ok())
+                return unsent(committed.message, committed.sqlstate);
+        }
+        const Response found = query(find_server, {}, until, request.interrupt);
         if (!found.is_ok())
             return unsent(found.message, found.sqlstate);
         if (found.cells.empty())

@@ -6,7 +6,7 @@ add_compile_options(-Wall -Wextra -Wpedantic -Wshadow -Werror)
 add_library(stop_token OBJECT stop_token.cpp)
 target_compile_features(stop_token PRIVATE cxx_std_20)
 target_link_libraries(stop_token pg_lease)
-set(sources calls.cpp overlap.cpp recipes.cpp troubles.cpp)
+set(sources callbacks.cpp calls.cpp overlap.cpp recipes.cpp troubles.cpp)
 add_executable(tests ${sources})
 target_link_libraries(tests stop_token pqxx pg_lease Boost::unit_test_framework)
 
