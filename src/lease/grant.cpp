@@ -14,78 +14,8 @@ namespace lease {
 
 namespace {
 
-// The steps of an attempt, in the order of a grant.
-Attempt attempt_once(Table &table, const Request &request, QueuePlace place);
-std::optional<Usec> end_of_other_tenure(LeaseTuple &lease, const Claim &claim, Usec now);
-Attempt attempt_after_start(const Table &table);
-Attempt grant_available(LeaseTuple &lease, const Request &request, QueuePlace place);
-Attempt grant_behind_gate(LeaseTuple &lease, const Request &request);
-bool write_tenure(LeaseTuple &lease, const Row &next, Usec now);
-Attempt insert_tenure(const LeaseTuple &lease, const Request &request);
-Attempt extend_own(LeaseTuple &lease, const Request &request);
-
-} // namespace
-
-std::optional<std::int64_t> try_lease(Table &table, const Request &request, PurgeWait &purge_wait) {
-    for (;;) {
-        const Attempt attempt = attempt_grant(table, request, QueuePlace::none);
-        if (attempt.outcome == Outcome::granted)
-            return attempt.token;
-        if (!wait_in_try(attempt, purge_wait))
-            return std::nullopt;
-    }
-}
-
-bool wait_in_try(const Attempt &attempt, PurgeWait &purge_wait) {
-    if (attempt.outcome != Outcome::own_row_locked)
-        return attempt.outcome == Outcome::row_locked &&
-               wait_for_purge(attempt.lockers, purge_wait);
-    wait_for_lockers(attempt.lockers, {attempt.until, true});
-    return true;
-}
-
-Attempt attempt_grant(Table &table, const Request &request, QueuePlace place) {
-    for (;;) {
-        CHECK_FOR_INTERRUPTS();
-        const Attempt attempt = attempt_once(table, request, place);
-        if (attempt.outcome != Outcome::changed)
-            return attempt;
-    }
-}
-
-namespace {
-
-Attempt attempt_once(Table &table, const Request &request, QueuePlace place) {
-    LeaseTuple lease = locate_tuple(table, request.name);
-    const Usec now = read_clock();
-    if (const std::optional<Usec> end = end_of_other_tenure(lease, request.claim, now)) {
-        release_tuple(lease);
-        return {Outcome::unavailable, 0, *end};
-    }
-    read_tuple(lease);
-    const Prospect prospect = prospect_of(lease, request, now);
-    Attempt attempt;
-    if (prospect == Prospect::unavailable) {
-        attempt.until = *lease.row.expiry;
-    } else if (!knows_grants_are_allowed(table)) {
-        release_tuple(lease);
-        return attempt_after_start(table);
-    } else {
-        attempt = prospect == Prospect::own ? extend_own(lease, request)
-                                            : grant_available(lease, request, place);
-    }
-    release_tuple(lease);
-    return attempt;
-}
-
-// Grants nothing during a recovery period, not even to the owner in the row. The server may have
-// forgotten a release by this owner, and a grant to another one.
-Attempt attempt_after_start(const Table &table) {
-    const std::optional<Usec> end = end_of_recovery_period(table);
-    return end ? Attempt{Outcome::unavailable, 0, *end} : Attempt{Outcome::changed};
-}
-
-// Returns the expiry if another owner holds the lease. Most failed tries read no more than this.
+// Returns the expiry if another owner holds the lease. Most failed attempts stop here, so this
+// deforms only the first columns of the tuple.
 std::optional<Usec> end_of_other_tenure(LeaseTuple &lease, const Claim &claim, Usec now) {
     if (!BufferIsValid(lease.buffer))
         return std::nullopt;
@@ -94,95 +24,15 @@ std::optional<Usec> end_of_other_tenure(LeaseTuple &lease, const Claim &claim, U
                                                                            : std::nullopt;
 }
 
-// The lease was available when it was read.
-Attempt grant_available(LeaseTuple &lease, const Request &request, QueuePlace place) {
-    const LOCKTAG gate = gate_tag(lease.name);
-    if (place == QueuePlace::none && has_queue(gate))
-        return {Outcome::unavailable};
-    if (!try_lock(gate, gate_exclusive))
-        return attempt_behind_fences(lease);
-    const Attempt attempt = grant_behind_gate(lease, request);
-    if (attempt.outcome == Outcome::granted)
-        announce_grant(lease.name, attempt.token);
-    else if (attempt.outcome != Outcome::insert_left)
-        release_lock(gate, gate_exclusive);
-    return attempt;
+// Refuses the lease during a recovery period, and otherwise makes the caller start over. Even the
+// owner in the row is refused, because the server may have lost its release and a later grant.
+Attempt check_recovery_period(LeaseTuple &lease) {
+    release_tuple(lease); // the check can wait for a lock
+    const std::optional<Usec> end = end_of_recovery_period(*lease.table);
+    return end ? Attempt{Outcome::unavailable, 0, *end} : Attempt{Outcome::changed};
 }
 
-Attempt grant_behind_gate(LeaseTuple &lease, const Request &request) {
-    if (lease.row_or_null() == nullptr)
-        return insert_tenure(lease, request);
-    switch (prepare_change(lease, Step::grant)) {
-    case RowStatus::locked:
-        return {Outcome::row_locked, 0, 0, lockers_of(lease)};
-    case RowStatus::changed:
-        return {Outcome::changed};
-    case RowStatus::ready:
-        break;
-    }
-    const Usec now = read_clock();
-    if (state_at(&lease.row, now) != State::available) { // the clock was set back
-        cancel_change(lease);
-        return {Outcome::unavailable};
-    }
-    choose_commit(*lease.table, &lease.row, request.ttl, now);
-    const Row next =
-        start_tenure(lease, &lease.row, request.claim.owner, current_role(), request.ttl, now);
-    if (!write_tenure(lease, next, now))
-        return {Outcome::changed};
-    return {Outcome::granted, next.token};
-}
-
-// Writes a new tenure over the last one. Logs an expired tenure, because its holder has crashed or
-// was too slow. Returns false if another transaction has changed the row first.
-bool write_tenure(LeaseTuple &lease, const Row &next, Usec now) {
-    const bool expired = lease.row.owner && lease.row.expiry;
-    const char *when = expired ? time_since(lease.row.expiry, now) : "";
-    const char *last_tenure = expired ? describe_tenure(lease.row) : "";
-    if (!change_row(lease, next))
-        return false;
-    end_asynchronous_write();
-    if (expired)
-        ereport(LOG_SERVER_ONLY,
-                (errmsg("lease \"%s\" was taken over because its last tenure expired%s",
-                        pnstrdup(lease.name.data(), lease.name.size()), when),
-                 errdetail_internal("%s", last_tenure)));
-    return true;
-}
-
-// Inserts the first tenure of a lease that has no row.
-Attempt insert_tenure(const LeaseTuple &lease, const Request &request) {
-    if (is_being_inserted(lease))
-        return {Outcome::unavailable};
-    // The lock precedes the clock, so that a wait for the table does not use up the TTL.
-    lock_for_change(*lease.table);
-    const Usec now = read_clock();
-    choose_commit(*lease.table, nullptr, request.ttl, now);
-    begin_asynchronous_write();
-    NewRow next{lease.name, start_tenure(lease, nullptr, request.claim.owner, current_role(),
-                                         request.ttl, now)};
-    end_asynchronous_write(); // of the sequence
-    if (request.later_insert != nullptr) {
-        *request.later_insert = next;
-        return {Outcome::insert_left};
-    }
-    for (int attempts = 0; attempts < 10; attempts++) {
-        insert_rows(*lease.table, &next, 1);
-        if (next.is_inserted)
-            return {Outcome::granted, next.row.token};
-        LeaseTuple other = find_tuple(*lease.table, lease.name);
-        const bool exists = other.row_or_null() != nullptr;
-        release_tuple(other);
-        if (exists)
-            return {Outcome::changed};
-    }
-    ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
-                    errmsg("new row in \"dist_lock\" was suppressed by a trigger or rule"),
-                    errhint("Check the triggers and rules on \"dist_lock\".")));
-    pg_unreachable();
-}
-
-// The owner held the lease when it was read.
+// Renews a lease that the owner held in step 1. That starts no tenure, so it needs no gate.
 Attempt extend_own(LeaseTuple &lease, const Request &request) {
     const Usec expiry = *lease.row.expiry;
     const RowStatus status = prepare_change(lease, Step::renewal);
@@ -204,7 +54,155 @@ Attempt extend_own(LeaseTuple &lease, const Request &request) {
     return {Outcome::granted, token};
 }
 
+// Step 4: prepares to update or insert the row. Returns the attempt's result if another transaction
+// is in the way. Any wait for the table lock happens here, so that it does not use up the TTL.
+std::optional<Attempt> prepare_write(LeaseTuple &lease) {
+    if (lease.row_or_null() == nullptr) {
+        if (is_being_inserted(lease))
+            return Attempt{Outcome::unavailable};
+        lock_for_change(*lease.table);
+        return std::nullopt;
+    }
+    const RowStatus status = prepare_change(lease, Step::grant);
+    if (status == RowStatus::locked)
+        return Attempt{Outcome::row_locked, 0, 0, lockers_of(lease)};
+    if (status == RowStatus::changed)
+        return Attempt{Outcome::changed};
+    return std::nullopt;
+}
+
+// Step 6 for a lease that has a row. Taking over an expired tenure is logged, because it means that
+// the holder crashed or was too slow.
+Attempt replace_tenure(LeaseTuple &lease, const Request &request, Usec now) {
+    const Row next =
+        start_tenure(lease, &lease.row, request.claim.owner, current_role(), request.ttl, now);
+    // Format the message now, because the write unpins the old tuple.
+    const bool expired = lease.row.owner && lease.row.expiry;
+    const char *when = expired ? time_since(lease.row.expiry, now) : "";
+    const char *last_tenure = expired ? describe_tenure(lease.row) : "";
+    if (!change_row(lease, next))
+        return {Outcome::changed};
+    end_asynchronous_write();
+    if (expired)
+        ereport(LOG_SERVER_ONLY,
+                (errmsg("lease \"%s\" was taken over because its last tenure expired%s",
+                        pnstrdup(lease.name.data(), lease.name.size()), when),
+                 errdetail_internal("%s", last_tenure)));
+    return {Outcome::granted, next.token};
+}
+
+// Step 6 for a lease that has no row yet.
+Attempt insert_tenure(const LeaseTuple &lease, const Request &request, Usec now) {
+    // nextval() may write WAL, which must not count as a write of user data.
+    begin_asynchronous_write();
+    NewRow next{lease.name, start_tenure(lease, nullptr, request.claim.owner, current_role(),
+                                         request.ttl, now)};
+    end_asynchronous_write();
+    if (request.later_insert != nullptr) {
+        *request.later_insert = next;
+        return {Outcome::insert_left};
+    }
+    // If nothing was inserted and no row exists, either a conflicting row has been deleted again,
+    // or a trigger suppresses the INSERT. Only the trigger will do so every time.
+    for (int attempts = 0; attempts < 10; attempts++) {
+        insert_rows(*lease.table, &next, 1);
+        if (next.is_inserted)
+            return {Outcome::granted, next.row.token};
+        LeaseTuple other = find_tuple(*lease.table, lease.name);
+        const bool exists = other.row_or_null() != nullptr;
+        release_tuple(other);
+        if (exists)
+            return {Outcome::changed};
+    }
+    ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
+                    errmsg("new row in \"dist_lock\" was suppressed by a trigger or rule"),
+                    errhint("Check the triggers and rules on \"dist_lock\".")));
+    pg_unreachable();
+}
+
+// Ends an attempt that took the gate and then failed.
+Attempt give_up_gate(const LOCKTAG &gate, const Attempt &failure) {
+    release_lock(gate, gate_exclusive);
+    return failure;
+}
+
+// Runs the six steps of a grant on the result of locate_tuple().
+Attempt grant_once(LeaseTuple &lease, const Request &request, QueuePlace place) {
+    // 1. Read the row without locking it, and go on only if the lease is available.
+    const Usec read_at = read_clock();
+    if (const std::optional<Usec> expiry = end_of_other_tenure(lease, request.claim, read_at))
+        return {Outcome::unavailable, 0, *expiry};
+    read_tuple(lease);
+    const Prospect prospect = prospect_of(lease, request, read_at);
+    if (prospect == Prospect::unavailable)
+        return {Outcome::unavailable, 0, *lease.row.expiry};
+    if (!knows_grants_are_allowed(*lease.table))
+        return check_recovery_period(lease);
+    if (prospect == Prospect::own)
+        return extend_own(lease, request);
+
+    // 2. Do not overtake the backends that wait in the queue.
+    const LOCKTAG gate = gate_tag(lease.name);
+    if (place == QueuePlace::none && has_queue(gate))
+        return {Outcome::unavailable};
+
+    // 3. Take the gate, which proves that no other fenced transaction is still open.
+    if (!try_lock(gate, gate_exclusive))
+        return attempt_behind_fences(lease);
+
+    // 4. Check for a row lock. Waiting for one while we hold the gate could deadlock.
+    if (const std::optional<Attempt> conflict = prepare_write(lease))
+        return give_up_gate(gate, *conflict);
+
+    // 5. Read the clock, and check the lease again in case the clock was set back.
+    const Usec now = read_clock();
+    const Row *row = lease.row_or_null();
+    if (state_at(row, now) != State::available) {
+        cancel_change(lease);
+        return give_up_gate(gate, {Outcome::unavailable});
+    }
+
+    // 6. Generate a token, and replace exactly the row version that step 1 read.
+    choose_commit(*lease.table, row, request.ttl, now);
+    const Attempt attempt =
+        row != nullptr ? replace_tenure(lease, request, now) : insert_tenure(lease, request, now);
+    if (attempt.outcome == Outcome::changed)
+        return give_up_gate(gate, attempt);
+    if (attempt.outcome == Outcome::granted)
+        announce_grant(lease.name, attempt.token);
+    return attempt;
+}
+
 } // namespace
+
+Attempt attempt_grant(Table &table, const Request &request, QueuePlace place) {
+    for (;;) {
+        CHECK_FOR_INTERRUPTS();
+        LeaseTuple lease = locate_tuple(table, request.name);
+        const Attempt attempt = grant_once(lease, request, place);
+        release_tuple(lease);
+        if (attempt.outcome != Outcome::changed)
+            return attempt;
+    }
+}
+
+std::optional<std::int64_t> try_lease(Table &table, const Request &request, PurgeWait &purge_wait) {
+    for (;;) {
+        const Attempt attempt = attempt_grant(table, request, QueuePlace::none);
+        if (attempt.outcome == Outcome::granted)
+            return attempt.token;
+        if (!wait_in_try(attempt, purge_wait))
+            return std::nullopt;
+    }
+}
+
+bool wait_in_try(const Attempt &attempt, PurgeWait &purge_wait) {
+    if (attempt.outcome != Outcome::own_row_locked)
+        return attempt.outcome == Outcome::row_locked &&
+               wait_for_purge(attempt.lockers, purge_wait);
+    wait_for_lockers(attempt.lockers, {attempt.until, true});
+    return true;
+}
 
 void announce_grant(std::string_view name, std::int64_t token) {
     wake_watchers_at_commit(gate_tag(name));
