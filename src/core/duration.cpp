@@ -17,7 +17,7 @@ bool is_infinite(IntervalFields fields) noexcept {
            (fields.months == Int::min() && fields.days == Int::min() && fields.usec == Long::min());
 }
 
-Duration sum_of(std::int64_t whole_days, Usec usec) noexcept {
+Duration days_plus_usec(std::int64_t whole_days, Usec usec) noexcept {
     if (whole_days == 0 && usec >= 0) // most intervals need no division
         return {usec, DurationError::none};
     // Makes the rest non-negative, so that the number of days has the sign of the whole interval.
@@ -37,29 +37,30 @@ Duration sum_of(std::int64_t whole_days, Usec usec) noexcept {
     return {total, DurationError::none};
 }
 
-Duration duration_from(IntervalFields fields) noexcept {
+Duration exact_duration(IntervalFields fields) noexcept {
     if (is_infinite(fields))
         return {0, DurationError::infinite};
     if (fields.months != 0)
         return {0, DurationError::months};
-    return sum_of(fields.days, fields.usec);
+    return days_plus_usec(fields.days, fields.usec);
 }
 
 } // namespace
 
-Duration ttl_from(IntervalFields fields) noexcept {
-    const Duration d = duration_from(fields);
+Duration ttl_from_interval(IntervalFields fields) noexcept {
+    const Duration d = exact_duration(fields);
     if (d.error == DurationError::none && d.usec == 0)
         return {0, DurationError::zero};
     return d;
 }
 
-Duration keep_from(IntervalFields fields) noexcept {
-    return duration_from(fields);
+Duration duration_from_interval(IntervalFields fields) noexcept {
+    return exact_duration(fields);
 }
 
-Duration wait_from(IntervalFields fields) noexcept {
-    const Duration wait = sum_of(std::int64_t{fields.months} * 30 + fields.days, fields.usec);
+Duration timeout_from_interval(IntervalFields fields) noexcept {
+    const Duration wait =
+        days_plus_usec(std::int64_t{fields.months} * 30 + fields.days, fields.usec);
     if (wait.error == DurationError::too_long)
         return {std::numeric_limits<Usec>::max(), DurationError::none};
     return wait;

@@ -32,14 +32,14 @@ struct Duration {
 };
 
 // Returns a time to live, which must be greater than zero.
-Duration ttl_from(IntervalFields fields) noexcept;
+Duration ttl_from_interval(IntervalFields fields) noexcept;
 
 // Returns the minimum time between a grant and the next one: zero or more.
-Duration keep_from(IntervalFields fields) noexcept;
+Duration duration_from_interval(IntervalFields fields) noexcept;
 
 // Returns a waiting or idle time: zero or more. A month has 30 days. An interval that is too long
 // becomes the longest possible time.
-Duration wait_from(IntervalFields fields) noexcept;
+Duration timeout_from_interval(IntervalFields fields) noexcept;
 
 } // namespace lease
 

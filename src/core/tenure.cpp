@@ -12,7 +12,7 @@ static_assert(std::is_trivially_destructible_v<Tenure>);
 
 namespace {
 
-std::int64_t one_more(std::int64_t count) noexcept {
+std::int64_t saturating_increment(std::int64_t count) noexcept {
     return count == std::numeric_limits<std::int64_t>::max() ? count : count + 1;
 }
 
@@ -36,29 +36,29 @@ ClaimStatus claim_status_at(const Row *row, const Claim &claim, Usec now) noexce
     if (*row->owner != claim.owner)
         return ClaimStatus::held_by_other;
     // Checked before the token, because a caller without the role must not learn about tokens.
-    if (!claim.entitled)
+    if (!claim.has_role)
         return ClaimStatus::other_role;
     return is_last_tenure_of(*row, claim) ? ClaimStatus::holder : ClaimStatus::other_tenure;
 }
 
-std::optional<Usec> instant_after(Usec now, Usec length) noexcept {
+std::optional<Usec> timestamp_after(Usec now, Usec length) noexcept {
     Usec instant = 0;
     if (__builtin_add_overflow(now, length, &instant) || instant >= timestamp_end)
         return std::nullopt;
     return instant;
 }
 
-bool ends_by(const Row *row, Usec instant) noexcept {
+bool surely_expires_by(const Row *row, Usec instant) noexcept {
     if (row == nullptr)
         return true;
-    const bool was_taken = !row->owner && row->session_start;
-    if (was_taken || !row->renewed_at || !row->ttl || row->expiry > instant)
+    const bool released_by_keeper = !row->owner && row->session_start;
+    if (released_by_keeper || !row->renewed_at || !row->ttl || row->expiry > instant)
         return false;
-    const std::optional<Usec> expiry = instant_after(*row->renewed_at, *row->ttl);
+    const std::optional<Usec> expiry = timestamp_after(*row->renewed_at, *row->ttl);
     return expiry && *expiry <= instant;
 }
 
-std::optional<std::int64_t> least_next_token(const Row *row) noexcept {
+std::optional<std::int64_t> min_next_token(const Row *row) noexcept {
     if (row == nullptr)
         return 1;
     if (row->token == std::numeric_limits<std::int64_t>::max())
@@ -66,14 +66,14 @@ std::optional<std::int64_t> least_next_token(const Row *row) noexcept {
     return row->token + 1;
 }
 
-Row granted(const Row *row, const Tenure &tenure) noexcept {
+Row row_after_grant(const Row *row, const Tenure &tenure) noexcept {
     Row next;
     if (row != nullptr) {
         next = *row;
         if (row->owner && row->expiry) {
             next.last_owner = row->owner;
             next.last_end = TenureEnd::expired;
-            next.takeovers = one_more(row->takeovers);
+            next.takeovers = saturating_increment(row->takeovers);
         }
     }
     next.owner = tenure.owner;
@@ -85,12 +85,12 @@ Row granted(const Row *row, const Tenure &tenure) noexcept {
     next.ttl = tenure.ttl;
     next.session_pid.reset();
     next.session_start.reset();
-    next.grants = one_more(next.grants);
+    next.grants = saturating_increment(next.grants);
     next.min_margin.reset();
     return next;
 }
 
-Row extended(const Row &row, Usec ttl, Usec expiry, Usec now) noexcept {
+Row row_after_extension(const Row &row, Usec ttl, Usec expiry, Usec now) noexcept {
     Row next = row;
     // An expiry that was set manually may give a margin that is infinite or does not fit.
     Usec margin = 0;
@@ -103,7 +103,7 @@ Row extended(const Row &row, Usec ttl, Usec expiry, Usec now) noexcept {
     return next;
 }
 
-Row ended(const Row &row, TenureEnd how, Usec available_from) noexcept {
+Row row_after_end(const Row &row, TenureEnd how, Usec available_from) noexcept {
     Row next = row;
     if (row.owner) {
         next.last_owner = row.owner;
@@ -116,20 +116,20 @@ Row ended(const Row &row, TenureEnd how, Usec available_from) noexcept {
     return next;
 }
 
-Row taken_from_session(const Row &row, Usec available_from) noexcept {
-    Row next = ended(row, TenureEnd::released, available_from);
+Row row_after_async_release(const Row &row, Usec available_from) noexcept {
+    Row next = row_after_end(row, TenureEnd::released, available_from);
     next.session_start = row.session_start;
     return next;
 }
 
-Row attached(const Row &row, std::int32_t session_pid, Usec session_start) noexcept {
+Row row_after_attach(const Row &row, std::int32_t session_pid, Usec session_start) noexcept {
     Row next = row;
     next.session_pid = session_pid;
     next.session_start = session_start;
     return next;
 }
 
-Row detached(const Row &row) noexcept {
+Row row_after_detach(const Row &row) noexcept {
     Row next = row;
     next.session_pid.reset();
     next.session_start.reset();
@@ -142,10 +142,10 @@ std::optional<Usec> renewal_due_at(const Row &row) noexcept {
     return *row.expiry - (*row.ttl - *row.ttl / 3);
 }
 
-KeeperAction keeper_action(const Row &row, bool session_lives, Usec now) noexcept {
+KeeperAction keeper_action(const Row &row, bool session_is_alive, Usec now) noexcept {
     if (state_at(&row, now) != State::held)
         return KeeperAction::detach;
-    if (!session_lives)
+    if (!session_is_alive)
         return KeeperAction::release;
     // Renewing a little early combines renewals, so that the keeper needs fewer rounds.
     const std::optional<Usec> due = renewal_due_at(row);
@@ -156,7 +156,7 @@ std::optional<Usec> available_after_release(const Row &row, std::optional<Usec> 
                                             Usec now) noexcept {
     if (!keep)
         return now;
-    const std::optional<Usec> kept_until = instant_after(row.acquired_at.value_or(now), *keep);
+    const std::optional<Usec> kept_until = timestamp_after(row.acquired_at.value_or(now), *keep);
     if (!kept_until)
         return std::nullopt;
     return *kept_until > now ? *kept_until : now;

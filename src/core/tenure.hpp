@@ -18,7 +18,7 @@ namespace lease {
 constexpr Usec timestamp_end = 9223371331200000000;
 
 // The maximum length of a name or an owner, in bytes.
-constexpr std::size_t longest_name = 255;
+constexpr std::size_t max_name_length = 255;
 
 // How a tenure ended.
 enum class TenureEnd : std::uint8_t { released, expired, broken };
@@ -52,7 +52,7 @@ enum class State : std::uint8_t {
 struct Claim {
     std::string_view owner;
     std::optional<std::int64_t> token; // if given, the claim is for the tenure with this token
-    bool entitled = true;              // has the privileges of the role that the row was granted to
+    bool has_role = true;              // has the privileges of the role that the row was granted to
 };
 
 // Whether a claim is right. All values but `holder` give the reason why not.
@@ -70,14 +70,14 @@ State state_at(const Row *row, Usec now) noexcept;
 ClaimStatus claim_status_at(const Row *row, const Claim &claim, Usec now) noexcept;
 
 // Returns now + length, or nothing if no timestamp can represent it.
-std::optional<Usec> instant_after(Usec now, Usec length) noexcept;
+std::optional<Usec> timestamp_after(Usec now, Usec length) noexcept;
 
 // Returns true if the row's last tenure ends by this time even if its release is undone. That is
-// not so after taken_from_session(). `row` is null if the lease has no row.
-bool ends_by(const Row *row, Usec instant) noexcept;
+// not so after row_after_async_release(). `row` is null if the lease has no row.
+bool surely_expires_by(const Row *row, Usec instant) noexcept;
 
 // Returns the smallest token that the next tenure may have, or nothing if no token is left.
-std::optional<std::int64_t> least_next_token(const Row *row) noexcept;
+std::optional<std::int64_t> min_next_token(const Row *row) noexcept;
 
 // A new tenure.
 struct Tenure {
@@ -90,17 +90,17 @@ struct Tenure {
 };
 
 // These functions return the next row. The caller has checked that the operation is allowed.
-// granted() needs an available lease, ended() one that is held or cooling, and the others a lease
-// that is held. A cooling lease keeps the end of its last tenure.
-Row granted(const Row *row, const Tenure &tenure) noexcept;
-Row extended(const Row &row, Usec ttl, Usec expiry, Usec now) noexcept;
-Row ended(const Row &row, TenureEnd how, Usec available_from) noexcept;
-Row attached(const Row &row, std::int32_t session_pid, Usec session_start) noexcept;
-Row detached(const Row &row) noexcept;
+// row_after_grant() needs an available lease, row_after_end() one that is held or cooling, and the
+// others a lease that is held. A cooling lease keeps the end of its last tenure.
+Row row_after_grant(const Row *row, const Tenure &tenure) noexcept;
+Row row_after_extension(const Row &row, Usec ttl, Usec expiry, Usec now) noexcept;
+Row row_after_end(const Row &row, TenureEnd how, Usec available_from) noexcept;
+Row row_after_attach(const Row &row, std::int32_t session_pid, Usec session_start) noexcept;
+Row row_after_detach(const Row &row) noexcept;
 
 // Returns the row of an attached lease after its release. The row keeps session_start, which makes
 // the next grant durable, and with it the release.
-Row taken_from_session(const Row &row, Usec available_from) noexcept;
+Row row_after_async_release(const Row &row, Usec available_from) noexcept;
 
 // What the keeper must do with a row that is attached to a session.
 enum class KeeperAction : std::uint8_t {
@@ -109,7 +109,7 @@ enum class KeeperAction : std::uint8_t {
     release, // the session has ended
     detach,  // the tenure has ended
 };
-KeeperAction keeper_action(const Row &row, bool session_lives, Usec now) noexcept;
+KeeperAction keeper_action(const Row &row, bool session_is_alive, Usec now) noexcept;
 
 // Returns when a held row must be renewed. Returns nothing if it never must, because its ttl or
 // expiry was changed manually.

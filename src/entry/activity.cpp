@@ -16,7 +16,7 @@ namespace lease {
 namespace {
 
 // A lock of the extension in the lock manager, or a transaction that has locked or changed a row.
-struct Use {
+struct Activity {
     LOCKTAG tag;
     const char *kind;
     int pid;
@@ -24,9 +24,9 @@ struct Use {
     bool is_reported;
 };
 
-struct Uses {
+struct ActivityList {
     int count;
-    Use *uses;
+    Activity *items;
     bool rows_may_be_locked;
 };
 
@@ -53,94 +53,95 @@ bool may_lock_rows(const LockInstanceData &lock, Oid table) {
 
 // Returns true for the first session in a queue if it waits for the gate. The view shows this
 // session because of its place in the queue.
-bool is_shown_by_queue(const Uses &uses, const Use &use) {
-    if (use.waits_since == 0 || lease_lock_of(use.tag) != LeaseLock::gate)
+bool duplicates_queue_entry(const ActivityList &activities, const Activity &activity) {
+    if (activity.waits_since == 0 || lease_lock_of(activity.tag) != LeaseLock::gate)
         return false;
-    for (int i = 0; i < uses.count; i++) {
-        const Use &other = uses.uses[i];
-        if (other.pid == use.pid && lease_lock_of(other.tag) == LeaseLock::queue &&
-            is_same_lease(other.tag, use.tag))
+    for (int i = 0; i < activities.count; i++) {
+        const Activity &other = activities.items[i];
+        if (other.pid == activity.pid && lease_lock_of(other.tag) == LeaseLock::queue &&
+            is_same_lease(other.tag, activity.tag))
             return true;
     }
     return false;
 }
 
-Uses uses_in_lock_manager(Oid table) {
+ActivityList read_lock_table(Oid table) {
     const LockData *locks = GetLockStatusData();
-    Uses found = {0, (Use *)palloc0(locks->nelements * sizeof(Use) + 1), false};
+    ActivityList found = {0, (Activity *)palloc0(locks->nelements * sizeof(Activity) + 1), false};
     for (int i = 0; i < locks->nelements; i++) {
         const LockInstanceData &lock = locks->locks[i];
         found.rows_may_be_locked |= may_lock_rows(lock, table);
         if (lease_lock_of(lock.locktag) != LeaseLock::none)
-            found.uses[found.count++] = {lock.locktag, kind_of(lock), lock.pid,
-                                         lock.waitLockMode != NoLock ? lock.waitStart : 0, false};
+            found.items[found.count++] = {lock.locktag, kind_of(lock), lock.pid,
+                                          lock.waitLockMode != NoLock ? lock.waitStart : 0, false};
     }
     for (int i = 0; i < found.count; i++)
-        found.uses[i].is_reported = is_shown_by_queue(found, found.uses[i]);
+        found.items[i].is_reported = duplicates_queue_entry(found, found.items[i]);
     return found;
 }
 
 // Adds a row to the result.
-void put_use(ReturnSetInfo *result, Datum name, const Use &use) {
-    Datum values[4] = {name, Int32GetDatum(use.pid), CStringGetTextDatum(use.kind),
-                       TimestampTzGetDatum(use.waits_since)};
-    bool nulls[4] = {name == (Datum)0, use.pid == 0, false, use.waits_since == 0};
+void emit_activity(ReturnSetInfo *result, Datum name, const Activity &activity) {
+    Datum values[4] = {name, Int32GetDatum(activity.pid), CStringGetTextDatum(activity.kind),
+                       TimestampTzGetDatum(activity.waits_since)};
+    bool nulls[4] = {name == (Datum)0, activity.pid == 0, false, activity.waits_since == 0};
     tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-bool is_used_by(const Uses &uses, const LOCKTAG &gate, int pid) {
-    for (int i = 0; i < uses.count; i++)
-        if (uses.uses[i].pid == pid && is_same_lease(uses.uses[i].tag, gate))
+bool has_lock_entry(const ActivityList &activities, const LOCKTAG &gate, int pid) {
+    for (int i = 0; i < activities.count; i++)
+        if (activities.items[i].pid == pid && is_same_lease(activities.items[i].tag, gate))
             return true;
     return false;
 }
 
-void put_row_user(ReturnSetInfo *result, const Uses &uses, const LOCKTAG &gate, Datum name,
-                  TransactionId xid) {
+void emit_row_locker(ReturnSetInfo *result, const ActivityList &activities, const LOCKTAG &gate,
+                     Datum name, TransactionId xid) {
     if (!TransactionIdIsInProgress(xid))
         return;
     const int pid = BackendXidGetPid(SubTransGetTopmostTransaction(xid));
-    if (!is_used_by(uses, gate, pid))
-        put_use(result, name, {gate, "busy", pid, 0, true});
+    if (!has_lock_entry(activities, gate, pid))
+        emit_activity(result, name, {gate, "busy", pid, 0, true});
 }
 
 // Adds the sessions that use the lease of this row. A renewal takes no gate, so its transaction is
 // found by the row.
-void put_users_of(ReturnSetInfo *result, Table &table, Uses &uses, HeapTuple seen, Buffer buffer) {
+void emit_lease_activity(ReturnSetInfo *result, Table &table, ActivityList &activities,
+                         HeapTuple tuple, Buffer buffer) {
     allocate_values(table);
-    heap_deform_tuple(seen, RelationGetDescr(table.heap), table.values, table.nulls);
+    heap_deform_tuple(tuple, RelationGetDescr(table.heap), table.values, table.nulls);
     if (table.nulls[col_name]) // possible only if an administrator has altered the table
         return;
     const Datum name = table.values[col_name];
     const LOCKTAG gate = gate_tag(text_view(name));
 
-    for (int i = 0; i < uses.count; i++) {
-        Use &use = uses.uses[i];
-        if (!use.is_reported && is_same_lease(use.tag, gate)) {
-            put_use(result, name, use);
-            use.is_reported = true;
+    for (int i = 0; i < activities.count; i++) {
+        Activity &activity = activities.items[i];
+        if (!activity.is_reported && is_same_lease(activity.tag, gate)) {
+            emit_activity(result, name, activity);
+            activity.is_reported = true;
         }
     }
-    LeaseTuple lease{&table, {}, buffer, *seen};
+    LeaseTuple lease{&table, {}, buffer, *tuple};
     const Lockers lockers = lockers_of(lease);
     // The scan sees both versions of a row that another transaction changes. The old version shows
     // that transaction. Of a row that this transaction has changed, the scan sees only the new
     // version.
-    const TransactionId maker = HeapTupleHeaderGetXmin(seen->t_data);
-    const bool ours = TransactionIdIsCurrentTransactionId(maker);
+    const TransactionId xmin = HeapTupleHeaderGetXmin(tuple->t_data);
+    const bool ours = TransactionIdIsCurrentTransactionId(xmin);
     for (int i = 0; i < lockers.count; i++) {
         const MultiXactMember &locker = lockers.members[i];
         if (locker.status != MultiXactStatusForKeyShare &&
             !(ours && TransactionIdIsCurrentTransactionId(locker.xid)))
-            put_row_user(result, uses, gate, name, locker.xid);
+            emit_row_locker(result, activities, gate, name, locker.xid);
     }
-    if (ours || !(seen->t_data->t_infomask & HEAP_UPDATED))
-        put_row_user(result, uses, gate, name, maker);
+    if (ours || !(tuple->t_data->t_infomask & HEAP_UPDATED))
+        emit_row_locker(result, activities, gate, name, xmin);
 }
 
-void put_uses(ReturnSetInfo *result, Table &table) {
-    Uses uses = uses_in_lock_manager(RelationGetRelid(table.heap));
-    if (uses.count == 0 && !uses.rows_may_be_locked)
+void emit_all_activity(ReturnSetInfo *result, Table &table) {
+    ActivityList activities = read_lock_table(RelationGetRelid(table.heap));
+    if (activities.count == 0 && !activities.rows_may_be_locked)
         return;
 
     const MemoryContext caller = CurrentMemoryContext;
@@ -149,19 +150,20 @@ void put_uses(ReturnSetInfo *result, Table &table) {
     SnapshotData dirty; // also sees uncommitted rows
     InitDirtySnapshot(dirty);
     const TableScanDesc scan = server::begin_table_scan(table.heap, &dirty);
-    for (HeapTuple seen = nullptr; (seen = heap_getnext(scan, ForwardScanDirection)) != nullptr;) {
+    for (HeapTuple tuple = nullptr;
+         (tuple = heap_getnext(scan, ForwardScanDirection)) != nullptr;) {
         CHECK_FOR_INTERRUPTS();
         MemoryContextSwitchTo(per_row);
-        put_users_of(result, table, uses, seen, ((HeapScanDesc)scan)->rs_cbuf);
+        emit_lease_activity(result, table, activities, tuple, ((HeapScanDesc)scan)->rs_cbuf);
         MemoryContextSwitchTo(caller);
         MemoryContextReset(per_row);
     }
     table_endscan(scan);
     MemoryContextDelete(per_row);
 
-    for (int i = 0; i < uses.count; i++)
-        if (!uses.uses[i].is_reported)
-            put_use(result, (Datum)0, uses.uses[i]);
+    for (int i = 0; i < activities.count; i++)
+        if (!activities.items[i].is_reported)
+            emit_activity(result, (Datum)0, activities.items[i]);
 }
 
 } // namespace
@@ -171,7 +173,7 @@ void put_uses(ReturnSetInfo *result, Table &table) {
 Datum lease_activity(PG_FUNCTION_ARGS) {
     InitMaterializedSRF(fcinfo, 0);
     lease::Table table = lease::open_table(fcinfo->flinfo->fn_oid, AccessShareLock);
-    lease::put_uses((ReturnSetInfo *)fcinfo->resultinfo, table);
+    lease::emit_all_activity((ReturnSetInfo *)fcinfo->resultinfo, table);
     lease::close_table(table);
     return (Datum)0;
 }

@@ -22,18 +22,18 @@ namespace lease {
 namespace {
 
 // The result of a call. Each answer is NULL at first.
-struct Answers {
+struct Results {
     int count;
     Datum *values;
     bool *nulls;
 
-    explicit Answers(int places)
-        : count(places), values((Datum *)palloc(places * sizeof(Datum))),
-          nulls((bool *)memset(palloc(places * sizeof(bool)), true, places * sizeof(bool))) {}
+    explicit Results(int size)
+        : count(size), values((Datum *)palloc(size * sizeof(Datum))),
+          nulls((bool *)memset(palloc(size * sizeof(bool)), true, size * sizeof(bool))) {}
 
-    void set(int place, Datum value) const {
-        values[place] = value;
-        nulls[place] = false;
+    void set(int index, Datum value) const {
+        values[index] = value;
+        nulls[index] = false;
     }
 
     Datum as_array_of(Oid type) {
@@ -41,67 +41,68 @@ struct Answers {
         bool by_value = false;
         char alignment = 0;
         get_typlenbyvalalign(type, &length, &by_value, &alignment);
-        int first = 1;
-        return PointerGetDatum(construct_md_array(values, nulls, 1, &count, &first, type, length,
-                                                  by_value, alignment));
+        int lower_bound = 1;
+        return PointerGetDatum(construct_md_array(values, nulls, 1, &count, &lower_bound, type,
+                                                  length, by_value, alignment));
     }
 };
-static_assert(std::is_trivially_destructible_v<Answers>);
+static_assert(std::is_trivially_destructible_v<Results>);
 
 // The arguments of lease_try_each() and lease_release_each(), which have the same length.
 struct Batch {
     Elements names;
     Elements owners;
-    Elements times;
+    Elements intervals;
 };
 
-Batch batch_arguments(FunctionCallInfo fcinfo, const char *times) {
-    const Batch batch{list_argument(fcinfo, 0, "names"), list_argument(fcinfo, 1, "owners"),
-                      list_argument(fcinfo, 2, times)};
-    if (batch.owners.count != batch.names.count || batch.times.count != batch.names.count)
+Batch batch_arguments(FunctionCallInfo fcinfo, const char *intervals) {
+    const Batch batch{batch_array_argument(fcinfo, 0, "names"),
+                      batch_array_argument(fcinfo, 1, "owners"),
+                      batch_array_argument(fcinfo, 2, intervals)};
+    if (batch.owners.count != batch.names.count || batch.intervals.count != batch.names.count)
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("names, owners and %s must have the same length", times)));
+                        errmsg("names, owners and %s must have the same length", intervals)));
     return batch;
 }
 
 // Returns the entries whose arguments lease_try() would accept.
-Tries tries_of(const Batch &batch) {
-    Tries tries{0, (Try *)palloc(batch.names.count * sizeof(Try))};
-    for (int place = 0; place < batch.names.count; place++) {
-        const std::optional<std::string_view> name = acceptable_text(batch.names, place);
-        const std::optional<std::string_view> owner = acceptable_text(batch.owners, place);
-        const std::optional<Usec> ttl = acceptable_ttl(batch.times, place);
+TryBatch valid_entries(const Batch &batch) {
+    TryBatch tries{0, (BatchEntry *)palloc(batch.names.count * sizeof(BatchEntry))};
+    for (int index = 0; index < batch.names.count; index++) {
+        const std::optional<std::string_view> name = text_if_valid(batch.names, index);
+        const std::optional<std::string_view> owner = text_if_valid(batch.owners, index);
+        const std::optional<Usec> ttl = ttl_if_valid(batch.intervals, index);
         if (name && owner && ttl)
-            tries.entries[tries.count++] = {place, {*name, {*owner, {}}, *ttl}};
+            tries.entries[tries.count++] = {index, {*name, {*owner, {}}, *ttl}};
     }
     return tries;
 }
 
-Answers answers_of(const Tries &tries, int places) {
-    const Answers answers(places);
+Results results_of(const TryBatch &tries, int size) {
+    const Results results(size);
     for (int i = 0; i < tries.count; i++)
-        if (const Try &entry = tries.entries[i]; entry.token)
-            answers.set(entry.place, Int64GetDatum(*entry.token));
-    return answers;
+        if (const BatchEntry &entry = tries.entries[i]; entry.token)
+            results.set(entry.index, Int64GetDatum(*entry.token));
+    return results;
 }
 
-Answers release_each(Table &table, const Batch &batch) {
-    const Answers answers(batch.names.count);
+Results release_each(Table &table, const Batch &batch) {
+    const Results results(batch.names.count);
     // A 32-bit server allocates these, so they must not be made in the memory of one name.
     const Datum released = Int64GetDatum(1);
     const Datum not_held = Int64GetDatum(0);
-    for_each_name({answers.count, nullptr}, [&](int place) {
-        const std::optional<std::string_view> name = acceptable_text(batch.names, place);
-        const std::optional<std::string_view> owner = acceptable_text(batch.owners, place);
-        const std::optional<Usec> keep = acceptable_keep(batch.times, place);
-        if (!name || !owner || !(keep || batch.times.nulls[place]))
+    for_each_name({results.count, nullptr}, [&](int index) {
+        const std::optional<std::string_view> name = text_if_valid(batch.names, index);
+        const std::optional<std::string_view> owner = text_if_valid(batch.owners, index);
+        const std::optional<Usec> keep = keep_if_valid(batch.intervals, index);
+        if (!name || !owner || !(keep || batch.intervals.nulls[index]))
             return true;
         if (const std::optional<bool> done =
                 release_unless_locked(table, *name, {*owner, {}}, keep))
-            answers.set(place, *done ? released : not_held);
+            results.set(index, *done ? released : not_held);
         return true;
     });
-    return answers;
+    return results;
 }
 
 // The arguments of lease_renew_each(), which have the same length.
@@ -111,10 +112,10 @@ struct Renewals {
     Elements ttls;
     Elements tokens;
 
-    Claim claim_at(int place) const {
-        if (tokens.nulls[place])
-            return {owners.names[place], std::nullopt};
-        return {owners.names[place], DatumGetInt64(tokens.values[place])};
+    Claim claim_at(int index) const {
+        if (tokens.nulls[index])
+            return {owners.names[index], std::nullopt};
+        return {owners.names[index], DatumGetInt64(tokens.values[index])};
     }
 };
 
@@ -127,22 +128,22 @@ void warn_of_refused_ttl(std::string_view name) {
 }
 
 // Warns of the first refused ttl only, because clients repeat the call.
-Answers renew_each(Table &table, const Renewals &renewals) {
-    const Answers answers(renewals.names.count);
+Results renew_each(Table &table, const Renewals &renewals) {
+    const Results results(renewals.names.count);
     bool has_warned = false;
-    for_each_name(renewals.names, [&](int place) {
-        const std::string_view name = renewals.names.names[place];
-        if (const std::optional<Usec> ttl = acceptable_ttl(renewals.ttls, place)) {
-            const Request request{name, renewals.claim_at(place), *ttl};
+    for_each_name(renewals.names, [&](int index) {
+        const std::string_view name = renewals.names.names[index];
+        if (const std::optional<Usec> ttl = ttl_if_valid(renewals.ttls, index)) {
+            const Request request{name, renewals.claim_at(index), *ttl};
             if (const std::optional<bool> held = renew_unless_locked(table, request))
-                answers.set(place, BoolGetDatum(*held));
+                results.set(index, BoolGetDatum(*held));
         } else if (!has_warned) {
             warn_of_refused_ttl(name);
             has_warned = true;
         }
         return true;
     });
-    return answers;
+    return results;
 }
 
 } // namespace
@@ -152,18 +153,18 @@ Answers renew_each(Table &table, const Renewals &renewals) {
 using namespace lease;
 
 Datum lease_try_each(PG_FUNCTION_ARGS) {
-    require_right_to_try(fcinfo->flinfo->fn_oid);
+    require_execute_on_try(fcinfo->flinfo->fn_oid);
     const Batch batch = batch_arguments(fcinfo, "ttls");
-    const Tries tries = tries_of(batch);
+    const TryBatch tries = valid_entries(batch);
 
     Table table = open_for_writing(fcinfo, "lease_try_each()");
-    try_each(table, tries);
+    try_batch_entries(table, tries);
     close_table(table);
-    PG_RETURN_DATUM(answers_of(tries, batch.names.count).as_array_of(INT8OID));
+    PG_RETURN_DATUM(results_of(tries, batch.names.count).as_array_of(INT8OID));
 }
 
 Datum lease_renew_each(PG_FUNCTION_ARGS) {
-    require_right_to_renew(fcinfo->flinfo->fn_oid);
+    require_execute_on_renew(fcinfo->flinfo->fn_oid);
     const Renewals renewals{names_argument(fcinfo, 0),
                             checked_texts(array_argument(fcinfo, 1, "owners"), "owner"),
                             array_argument(fcinfo, 2, "ttls"), array_argument(fcinfo, 3, "tokens")};
@@ -174,17 +175,17 @@ Datum lease_renew_each(PG_FUNCTION_ARGS) {
                         errmsg("names, owners, ttls and tokens must have the same length")));
 
     Table table = open_for_writing(fcinfo, "lease_renew_each()");
-    Answers answers = renew_each(table, renewals);
+    Results results = renew_each(table, renewals);
     close_table(table);
-    PG_RETURN_DATUM(answers.as_array_of(BOOLOID));
+    PG_RETURN_DATUM(results.as_array_of(BOOLOID));
 }
 
 Datum lease_release_each(PG_FUNCTION_ARGS) {
-    require_right_to_release(fcinfo->flinfo->fn_oid);
+    require_execute_on_release(fcinfo->flinfo->fn_oid);
     const Batch batch = batch_arguments(fcinfo, "keeps");
 
     Table table = open_for_writing(fcinfo, "lease_release_each()");
-    Answers answers = release_each(table, batch);
+    Results results = release_each(table, batch);
     close_table(table);
-    PG_RETURN_DATUM(answers.as_array_of(INT8OID));
+    PG_RETURN_DATUM(results.as_array_of(INT8OID));
 }

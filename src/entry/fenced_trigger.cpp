@@ -33,7 +33,7 @@ const TriggerData *trigger_data(FunctionCallInfo fcinfo) {
     return data;
 }
 
-void warn_if_children_are_open(const TriggerData *data) {
+void warn_if_children_are_unguarded(const TriggerData *data) {
     const Relation table = data->tg_relation;
     // relhassubclass can stay set after the last child was dropped.
     if (!TRIGGER_FIRED_FOR_STATEMENT(data->tg_event) || !table->rd_rel->relhassubclass ||
@@ -48,7 +48,7 @@ void warn_if_children_are_open(const TriggerData *data) {
                  : errhint("Create a trigger on each child table.")));
 }
 
-void refuse_unless_fenced(const TriggerData *data) {
+void require_fence(const TriggerData *data) {
     const char *name = data->tg_trigger->tgargs[0];
     if (!has_passed_fence(name))
         ereport(
@@ -72,7 +72,7 @@ HeapTuple unchanged_row(const TriggerData *data) {
 
 Datum lease_fenced(PG_FUNCTION_ARGS) {
     const TriggerData *data = lease::trigger_data(fcinfo);
-    lease::warn_if_children_are_open(data);
-    lease::refuse_unless_fenced(data);
+    lease::warn_if_children_are_unguarded(data);
+    lease::require_fence(data);
     PG_RETURN_POINTER(lease::unchanged_row(data));
 }

@@ -58,7 +58,7 @@ Datum lease_renew(PG_FUNCTION_ARGS) {
 
 // Also runs lease_release_nowait().
 Datum lease_release(PG_FUNCTION_ARGS) {
-    require_right_to_release(fcinfo->flinfo->fn_oid);
+    require_execute_on_release(fcinfo->flinfo->fn_oid);
     const std::string_view name = text_argument(fcinfo, 0, "name");
     const Claim claim{text_argument(fcinfo, 1, "owner"), token_argument(fcinfo, 3)};
     const std::optional<Usec> keep = keep_argument(fcinfo, 2);
@@ -76,7 +76,7 @@ Datum lease_token(PG_FUNCTION_ARGS) {
     Table table = open_table(fcinfo->flinfo->fn_oid, AccessShareLock);
     LeaseTuple lease = find_tuple(table, name);
     const bool held = claim_status(lease, claim, read_clock()) == ClaimStatus::holder;
-    release_tuple(lease);
+    unpin_tuple(lease);
     close_table(table);
     if (!held)
         PG_RETURN_NULL();
@@ -148,7 +148,7 @@ Datum lease_reopen(PG_FUNCTION_ARGS) {
 
 Datum lease_recovery_end(PG_FUNCTION_ARGS) {
     Table table = open_table(fcinfo->flinfo->fn_oid, AccessShareLock);
-    const std::optional<Usec> end = find_end_of_recovery_period(table);
+    const std::optional<Usec> end = peek_recovery_period(table);
     close_table(table);
     if (!end)
         PG_RETURN_NULL();
@@ -172,7 +172,7 @@ Datum lease_set_note(PG_FUNCTION_ARGS) {
     const std::string_view name = text_argument(fcinfo, 0, "name");
     const Claim claim{text_argument(fcinfo, 1, "owner"), token_argument(fcinfo, 3)};
     const std::optional<std::string_view> note =
-        optional_text_argument(fcinfo, 2, "note", longest_note);
+        optional_text_argument(fcinfo, 2, "note", max_note_length);
 
     Table table = open_for_writing(fcinfo, "lease_set_note()", AccessShareLock);
     const bool done = set_note(table, name, claim, note);

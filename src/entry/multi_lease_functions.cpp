@@ -28,10 +28,10 @@ int try_available(Table &table, const Names &names, const bool *available, Reque
     // With 32 bits, `start + i` could wrap around, which would skip some positions.
     const int64 start = hash_bytes((const unsigned char *)owner.data(), (int)owner.size());
     for (int i = 0; i < names.count; i++) {
-        const int position = (int)((start + i) % names.count);
-        request.name = names.names[position];
-        if (available[position] && try_lease(table, request, purge_wait))
-            return position;
+        const int index = (int)((start + i) % names.count);
+        request.name = names.names[index];
+        if (available[index] && try_lease(table, request, purge_wait))
+            return index;
     }
     return -1;
 }
@@ -45,14 +45,15 @@ int try_any(Table &table, const Names &names, Request request) {
     for (int i = 0; i < names.count; i++) {
         CHECK_FOR_INTERRUPTS();
         request.name = names.names[i];
-        const Prospect prospect = find_prospect(table, request);
-        if (prospect == Prospect::own && try_lease(table, request, without_waiting))
+        const Availability availability = look_up_availability(table, request);
+        if (availability == Availability::held_by_caller &&
+            try_lease(table, request, without_waiting))
             return i;
-        available[i] = prospect == Prospect::available;
+        available[i] = availability == Availability::available;
     }
-    const int position = try_available(table, names, available, request, without_waiting);
-    if (position >= 0 || !without_waiting.met_purge)
-        return position;
+    const int index = try_available(table, names, available, request, without_waiting);
+    if (index >= 0 || !without_waiting.saw_purge)
+        return index;
     PurgeWait purge_wait;
     return try_available(table, names, available, request, purge_wait);
 }
@@ -61,18 +62,18 @@ int try_any(Table &table, const Names &names, Request request) {
 Names renew_all(Table &table, const Names &given, Request request) {
     const SortedNames sorted = sort_names(given);
     auto *is_renewed = (bool *)palloc(sorted.names.count * sizeof(bool));
-    for_each_name(sorted.names, [&](int place) {
-        request.name = sorted.names.names[place];
-        is_renewed[place] = renew_lease(table, request);
+    for_each_name(sorted.names, [&](int index) {
+        request.name = sorted.names.names[index];
+        is_renewed[index] = renew_lease(table, request);
         return true;
     });
 
     Names result = {0, (std::string_view *)palloc(given.count * sizeof(std::string_view))};
     for (int i = 0; i < given.count; i++) {
-        bool &is_left = is_renewed[sorted.places[i]];
-        if (is_left)
+        bool &is_unreported = is_renewed[sorted.indexes[i]];
+        if (is_unreported)
             result.names[result.count++] = given.names[i];
-        is_left = false; // each name once
+        is_unreported = false; // each name once
     }
     return result;
 }
@@ -89,18 +90,18 @@ Datum lease_try_any(PG_FUNCTION_ARGS) {
     const Request request{{}, {owner, std::nullopt}, ttl_argument(fcinfo, 2)};
 
     Table table = open_for_writing(fcinfo, "lease_try_any()", AccessShareLock);
-    const int position = try_any(table, names, request);
+    const int index = try_any(table, names, request);
     close_table(table);
-    if (position < 0)
+    if (index < 0)
         PG_RETURN_NULL();
-    PG_RETURN_DATUM(text_datum(names.names[position]));
+    PG_RETURN_DATUM(text_datum(names.names[index]));
 }
 
 Datum lease_try_all(PG_FUNCTION_ARGS) {
-    require_right_to_try(fcinfo->flinfo->fn_oid);
+    require_execute_on_try(fcinfo->flinfo->fn_oid);
     const SortedNames names = sort_names(names_argument(fcinfo, 0));
     const std::string_view owner = text_argument(fcinfo, 1, "owner");
-    const JointRequest request{
+    const MultiRequest request{
         fcinfo->flinfo->fn_oid, names.names, {owner, std::nullopt}, ttl_argument(fcinfo, 2)};
     auto *tokens = (std::int64_t *)palloc(names.names.count * sizeof(std::int64_t));
 

@@ -17,7 +17,7 @@ using namespace lease;
 Datum dist_lock_purge_leases(PG_FUNCTION_ARGS) {
     const Names names = names_argument(fcinfo, 0);
     const Usec idle = wait_argument(fcinfo, 1, "idle");
-    require_right_to_purge(fcinfo->flinfo->fn_oid);
+    require_execute_on_purge(fcinfo->flinfo->fn_oid);
 
     Table table = open_for_writing(fcinfo, "lease_purge_prefix()");
     const std::int64_t deleted = purge_named(table, idle, names);

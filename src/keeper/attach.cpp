@@ -35,7 +35,7 @@ bool write_attachment(LeaseTuple &lease, const Row &next) {
     const bool was_attached_here = is_attached_here(lease.row);
     const bool written = change_row(lease, next);
     if (written && was_attached_here)
-        note_detached();
+        count_detached_lease();
     return written;
 }
 
@@ -48,7 +48,7 @@ bool attach_lease(Table &table, Oid function, std::string_view name, const Claim
     const bool done =
         change_as_holder(table, name, claim, any_row, [&ttl](LeaseTuple &lease, Usec) {
             ttl = lease.row.ttl.value_or(0);
-            return write_attachment(lease, attached_here(lease.row));
+            return write_attachment(lease, row_attached_here(lease.row));
         });
     if (done) {
         // Starts the keeper only after the change of the row. If the lease was attached to a
@@ -57,7 +57,7 @@ bool attach_lease(Table &table, Oid function, std::string_view name, const Claim
         hold_session_lock();
         wake_keeper_at_session_end(relation);
         wake_keeper_at_commit(keeper_tag(relation));
-        limit_silence_while_attached(ttl, own_session_tag());
+        set_client_timeout_while_attached(ttl, own_session_tag());
         warn_if_keeper_is_refused(table.heap);
     }
     return done;
@@ -65,7 +65,7 @@ bool attach_lease(Table &table, Oid function, std::string_view name, const Claim
 
 bool detach_lease(Table &table, std::string_view name, const Claim &claim) {
     return change_as_holder(table, name, claim, is_attached_here, [](LeaseTuple &lease, Usec) {
-        return write_attachment(lease, detached(lease.row));
+        return write_attachment(lease, row_after_detach(lease.row));
     });
 }
 

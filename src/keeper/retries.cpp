@@ -10,12 +10,12 @@ namespace lease {
 
 namespace {
 
-constexpr Usec first_pause = 50000;
-constexpr Usec longest_pause = 2000000;
-constexpr Usec longest_memory = 60000000; // a lease without an action for so long is detached
+constexpr Usec min_backoff = 50000;
+constexpr Usec max_backoff = 2000000;
+constexpr Usec failure_retention = 60000000; // a lease without an action for so long is detached
 
 struct Failure {
-    char name[longest_name]; // the key, filled up with zeros
+    char name[max_name_length]; // the key, filled up with zeros
     Usec since;
     Usec retry;
 };
@@ -25,7 +25,7 @@ HTAB *failures; // of this process; null until something fails
 Failure *failure_of(std::string_view name, HASHACTION action) {
     if (failures == nullptr)
         return nullptr;
-    char key[longest_name] = {};
+    char key[max_name_length] = {};
     memcpy(key, name.data(), name.size());
     bool found = false;
     auto *failure = (Failure *)hash_search(failures, key, action, &found);
@@ -36,23 +36,23 @@ Failure *failure_of(std::string_view name, HASHACTION action) {
 
 } // namespace
 
-Usec after_failure(Usec &since) {
+Usec next_retry_time(Usec &since) {
     const Usec now = read_clock();
     if (since == 0 || since > now) // the clock was set back
         since = now;
-    return now + Min(Max(now - since, first_pause), longest_pause);
+    return now + Min(Max(now - since, min_backoff), max_backoff);
 }
 
-Usec note_failure(std::string_view name) {
+Usec record_failure(std::string_view name) {
     if (failures == nullptr) {
-        HASHCTL shape = {};
-        shape.keysize = longest_name;
-        shape.entrysize = sizeof(Failure);
+        HASHCTL options = {};
+        options.keysize = max_name_length;
+        options.entrysize = sizeof(Failure);
         failures =
-            hash_create("failed actions of the lease keeper", 16, &shape, HASH_ELEM | HASH_BLOBS);
+            hash_create("failed actions of the lease keeper", 16, &options, HASH_ELEM | HASH_BLOBS);
     }
     Failure *failure = failure_of(name, HASH_ENTER);
-    failure->retry = after_failure(failure->since);
+    failure->retry = next_retry_time(failure->since);
     return failure->retry;
 }
 
@@ -68,15 +68,15 @@ void forget_old_failures() {
     hash_seq_init(&scan, failures);
     for (const Failure *failure = nullptr;
          (failure = (const Failure *)hash_seq_search(&scan)) != nullptr;)
-        if (now - failure->retry > longest_memory)
+        if (now - failure->retry > failure_retention)
             hash_search(failures, failure->name, HASH_REMOVE, nullptr);
 }
 
-std::optional<Usec> retry_of(std::string_view name, Usec now) {
+std::optional<Usec> retry_time_of(std::string_view name, Usec now) {
     const Failure *failure = failure_of(name, HASH_FIND);
     if (failure == nullptr)
         return std::nullopt;
-    return failure->retry - now > longest_pause ? now : failure->retry; // the clock was set back
+    return failure->retry - now > max_backoff ? now : failure->retry; // the clock was set back
 }
 
 } // namespace lease

@@ -12,16 +12,16 @@ namespace lease {
 
 // Returns when to repeat an action that has just failed. `since` is the time of its first failure,
 // or 0.
-Usec after_failure(Usec &since);
+Usec next_retry_time(Usec &since);
 
-// Stores the failed actions by the names of their leases. note_failure() returns when to repeat the
-// action.
-Usec note_failure(std::string_view name);
+// Stores the failed actions by the names of their leases. record_failure() returns when to repeat
+// the action.
+Usec record_failure(std::string_view name);
 void forget_failure(std::string_view name);
 void forget_old_failures();
 
 // Returns when to repeat the action for this lease, or nothing if the last action succeeded.
-std::optional<Usec> retry_of(std::string_view name, Usec now);
+std::optional<Usec> retry_time_of(std::string_view name, Usec now);
 
 } // namespace lease
 

@@ -17,8 +17,8 @@ namespace {
 
 static_assert(sizeof(KeeperArguments) <= BGW_EXTRALEN);
 
-constexpr int most_starts = 3;
-constexpr int longest_search = 500; // milliseconds; parallel queries free their worker slots soon
+constexpr int max_starts = 3;
+constexpr int slot_timeout_ms = 500; // milliseconds; parallel queries free their worker slots soon
 
 BackgroundWorker keeper_worker(Oid database, const KeeperArguments &arguments) {
     BackgroundWorker worker = {};
@@ -42,7 +42,7 @@ BackgroundWorkerHandle *register_keeper(Oid function) {
     BackgroundWorkerHandle *handle = nullptr;
     for (int waited = 0; !RegisterDynamicBackgroundWorker(&worker, &handle); waited += 10) {
         CHECK_FOR_INTERRUPTS();
-        if (waited >= longest_search)
+        if (waited >= slot_timeout_ms)
             ereport(ERROR, (errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
                             errmsg("could not start the lease keeper"),
                             errdetail("No background worker slot is free. The keeper needs one to "
@@ -71,7 +71,7 @@ bool wait_for_keeper(const LOCKTAG &keeper, BackgroundWorkerHandle *handle) {
 // Starts a keeper if there is none. Tries again if an administrator terminates it at once.
 void start_keeper(const LOCKTAG &keeper, Oid function) {
     bool exists = is_held_by_session(keeper);
-    for (int starts = 0; !exists && starts < most_starts; starts++)
+    for (int starts = 0; !exists && starts < max_starts; starts++)
         exists = wait_for_keeper(keeper, register_keeper(function));
     if (!exists)
         ereport(ERROR,
@@ -100,7 +100,7 @@ bool connected = false;
 emit_log_hook_type next_log_hook = nullptr;
 
 // Ends the process without a message if its database was dropped while it started.
-void end_if_database_was_dropped(ErrorData *error) {
+void exit_if_database_was_dropped(ErrorData *error) {
     if (!connected && error->elevel == FATAL && error->sqlerrcode == ERRCODE_UNDEFINED_DATABASE)
         proc_exit(0);
     if (next_log_hook != nullptr)
@@ -122,14 +122,14 @@ void ensure_keeper(Oid table, Oid function) {
     release_lock(attach, attach_starter);
 }
 
-bool start_successor(Oid function) {
+bool start_replacement(Oid function) {
     const KeeperArguments arguments = {function, "", true};
     BackgroundWorker worker = keeper_worker(MyDatabaseId, arguments);
     return RegisterDynamicBackgroundWorker(&worker, nullptr);
 }
 
 // DROP DATABASE holds its lock on the database while it waits for other sessions to end.
-bool must_end() {
+bool must_exit() {
     LOCKTAG database;
     SET_LOCKTAG_OBJECT(database, InvalidOid, DatabaseRelationId, MyDatabaseId, 0);
     return !try_lock(database, AccessShareLock) || server_is_stopping();
@@ -142,13 +142,13 @@ void connect_worker(Oid database, const KeeperArguments &arguments) {
         return;
     }
     next_log_hook = emit_log_hook;
-    emit_log_hook = end_if_database_was_dropped;
-    BackgroundWorkerInitializeConnectionByOid(database, InvalidOid,
-                                              arguments.replaces ? BGWORKER_BYPASS_ALLOWCONN : 0);
+    emit_log_hook = exit_if_database_was_dropped;
+    BackgroundWorkerInitializeConnectionByOid(
+        database, InvalidOid, arguments.is_replacement ? BGWORKER_BYPASS_ALLOWCONN : 0);
     connected = true;
 }
 
-void register_boot_keepers(const char *databases) {
+void register_permanent_keepers(const char *databases) {
     List *names = NIL;
     if (!SplitIdentifierString(pstrdup(databases), ',', &names))
         ereport(ERROR,

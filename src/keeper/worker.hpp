@@ -12,7 +12,7 @@ namespace lease {
 struct KeeperArguments {
     Oid function; // a function of the extension, or InvalidOid if the keeper must find one
     char database[NAMEDATALEN]; // the name, or empty if bgw_main_arg has the OID
-    bool replaces;              // replaces another keeper, so it ignores ALLOW_CONNECTIONS
+    bool is_replacement;        // replaces another keeper, so it ignores ALLOW_CONNECTIONS
 };
 
 // Makes sure that a keeper runs for this table at least until the current transaction ends.
@@ -22,16 +22,16 @@ struct KeeperArguments {
 void ensure_keeper(Oid table, Oid function);
 
 // Starts another keeper to replace the calling one. Returns false if no worker slot is free. The
-// caller must then stay unless must_end() returns true.
-bool start_successor(Oid function);
-bool must_end();
+// caller must then stay unless must_exit() returns true.
+bool start_replacement(Oid function);
+bool must_exit();
 
 // Connects the calling worker to its database. Ends the process without a message if the database
 // was dropped.
 void connect_worker(Oid database, const KeeperArguments &arguments);
 
 // Registers the keepers of lease.keeper_databases. Called when the library is preloaded.
-void register_boot_keepers(const char *databases);
+void register_permanent_keepers(const char *databases);
 
 } // namespace lease
 

@@ -8,8 +8,8 @@ namespace lease {
 
 namespace {
 
-Attempt dry_run_change(LeaseTuple &lease, Step step, Outcome if_locked) {
-    lease.changes_key = changes_key(lease.table->heap, step);
+Attempt dry_run_change(LeaseTuple &lease, ChangeKind change_kind, Outcome if_locked) {
+    lease.changes_key = changes_key(lease.table->heap, change_kind);
     const Lockers lockers = lockers_of(lease);
     if (!is_change_blocked(lockers))
         return {Outcome::granted};
@@ -17,56 +17,56 @@ Attempt dry_run_change(LeaseTuple &lease, Step step, Outcome if_locked) {
 }
 
 // The lease is available.
-Attempt dry_run_grant(LeaseTuple &lease, QueuePlace place) {
+Attempt dry_run_new_tenure(LeaseTuple &lease, QueuePosition position) {
     const LOCKTAG gate = gate_tag(lease.name);
     if (is_held_by_transaction(gate, gate_exclusive))
-        return attempt_behind_fences(lease);
+        return classify_gate_conflict(lease);
     const Attempt attempt =
         lease.row_or_null() != nullptr
-            ? dry_run_change(lease, Step::grant, Outcome::row_locked)
+            ? dry_run_change(lease, ChangeKind::grant, Outcome::row_locked)
             : Attempt{is_being_inserted(lease) ? Outcome::unavailable : Outcome::granted};
-    if (attempt.outcome == Outcome::granted && place == QueuePlace::none && has_queue(gate))
+    if (attempt.outcome == Outcome::granted && position == QueuePosition::none && has_waiters(gate))
         return {Outcome::queued};
     return attempt;
 }
 
-Attempt dry_run_once(LeaseTuple &lease, const Request &request, QueuePlace place) {
-    switch (prospect_of(lease, request, read_clock())) {
-    case Prospect::unavailable:
+Attempt dry_run_once(LeaseTuple &lease, const Request &request, QueuePosition position) {
+    switch (availability_of(lease, request, read_clock())) {
+    case Availability::unavailable:
         return {Outcome::unavailable, 0, *lease.row.expiry};
-    case Prospect::own:
-        return dry_run_change(lease, Step::renewal, Outcome::own_row_locked);
-    case Prospect::available:
+    case Availability::held_by_caller:
+        return dry_run_change(lease, ChangeKind::renewal, Outcome::own_row_locked);
+    case Availability::available:
         break;
     }
-    return dry_run_grant(lease, place);
+    return dry_run_new_tenure(lease, position);
 }
 
 } // namespace
 
-Prospect prospect_of(LeaseTuple &lease, const Request &request, Usec now) {
+Availability availability_of(LeaseTuple &lease, const Request &request, Usec now) {
     const State state = state_at(lease.row_or_null(), now);
     if (state == State::available)
-        return Prospect::available;
+        return Availability::available;
     const bool own = state == State::held &&
                      (!request.only_new_tenure || was_chosen_for(request, lease.row.token)) &&
                      claim_status(lease, request.claim, now) == ClaimStatus::holder;
-    return own ? Prospect::own : Prospect::unavailable;
+    return own ? Availability::held_by_caller : Availability::unavailable;
 }
 
-Prospect find_prospect(Table &table, const Request &request) {
+Availability look_up_availability(Table &table, const Request &request) {
     LeaseTuple lease = find_tuple(table, request.name);
-    const Prospect prospect = prospect_of(lease, request, read_clock());
-    release_tuple(lease);
-    return prospect;
+    const Availability availability = availability_of(lease, request, read_clock());
+    unpin_tuple(lease);
+    return availability;
 }
 
-Attempt dry_run_attempt(Table &table, const Request &request, QueuePlace place) {
+Attempt dry_run_grant(Table &table, const Request &request, QueuePosition position) {
     for (;;) {
         CHECK_FOR_INTERRUPTS();
         LeaseTuple lease = find_tuple(table, request.name);
-        const Attempt attempt = dry_run_once(lease, request, place);
-        release_tuple(lease);
+        const Attempt attempt = dry_run_once(lease, request, position);
+        unpin_tuple(lease);
         if (attempt.outcome != Outcome::changed)
             return attempt;
     }
@@ -74,7 +74,7 @@ Attempt dry_run_attempt(Table &table, const Request &request, QueuePlace place) 
 
 // An uncommitted renewal may extend the expired tenure, so the caller must wait for the row first.
 // It holds no lock then, and does not block the next fences of the holder.
-Attempt attempt_behind_fences(const LeaseTuple &lease) {
+Attempt classify_gate_conflict(const LeaseTuple &lease) {
     if (BufferIsValid(lease.buffer)) {
         const Lockers lockers = lockers_of(lease);
         if (is_change_blocked(lockers))

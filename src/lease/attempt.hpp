@@ -9,15 +9,15 @@ namespace lease {
 
 // The result of one attempt, and what to wait for if the lease was not granted.
 enum class Outcome : std::uint8_t {
-    granted,        // or extended
-    insert_left,    // the attempt holds the gate, and the caller must insert `later_insert`
-    unavailable,    // wait until `until`, or (if that is 0) for a change
-    queued,         // the lease is available, but others wait for it (only in a dry run)
-    gate_locked,    // the lease is available, but other transactions hold its gate
-    row_locked,     // the lease is available, but `lockers` have locked its row
-    own_row_locked, // the owner holds the lease until `until`, but `lockers` have locked its row
-    changed,        // try again, because another transaction has changed the row
-    elsewhere,      // of several leases, another one than the awaited one is not available
+    granted,         // or extended
+    insert_deferred, // the attempt holds the gate, and the caller must insert `deferred_insert`
+    unavailable,     // wait until `until`, or (if that is 0) for a change
+    queued,          // the lease is available, but others wait for it (only in a dry run)
+    gate_locked,     // the lease is available, but other transactions hold its gate
+    row_locked,      // the lease is available, but `lockers` have locked its row
+    own_row_locked,  // the owner holds the lease until `until`, but `lockers` have locked its row
+    changed,         // try again, because another transaction has changed the row
+    other_lease,     // of several leases, another one than the awaited one is not available
 };
 struct Attempt {
     Outcome outcome = Outcome::unavailable;
@@ -27,19 +27,19 @@ struct Attempt {
 };
 
 // The place of the calling session in the queue of the lease.
-enum class QueuePlace : std::uint8_t { none, first };
+enum class QueuePosition : std::uint8_t { none, head };
 
 // What the row of a lease means for a request.
-enum class Prospect : std::uint8_t { own, available, unavailable };
-Prospect prospect_of(LeaseTuple &lease, const Request &request, Usec now);
-Prospect find_prospect(Table &table, const Request &request);
+enum class Availability : std::uint8_t { held_by_caller, available, unavailable };
+Availability availability_of(LeaseTuple &lease, const Request &request, Usec now);
+Availability look_up_availability(Table &table, const Request &request);
 
-// Returns what attempt_grant() would do now, without a token. After `granted`, the attempt can fail
+// Returns what grant_nowait() would do now, without a token. After `granted`, the attempt can fail
 // only if another transaction changes or locks the lease meanwhile.
-Attempt dry_run_attempt(Table &table, const Request &request, QueuePlace place);
+Attempt dry_run_grant(Table &table, const Request &request, QueuePosition position);
 
 // Returns what to wait for if the lease is available, but other transactions hold its gate.
-Attempt attempt_behind_fences(const LeaseTuple &lease);
+Attempt classify_gate_conflict(const LeaseTuple &lease);
 
 } // namespace lease
 

@@ -18,13 +18,13 @@ namespace {
 // process is in the queue.
 struct Entry {
     int pid; // 0 after the withdrawal
-    std::uint64_t candidacy;
+    std::uint64_t generation;
     LOCKTAG gate;
     Usec ttl;
     Usec deadline;
     std::int64_t token; // 0 until a holder chooses the candidate
     char role[NAMEDATALEN];
-    char owner[longest_name + 1];
+    char owner[max_name_length + 1];
 };
 
 struct Slot {
@@ -52,7 +52,7 @@ void attach_slots() {
 }
 
 // Returns true if the wait goes on after this error. Logs the first such error of the session.
-bool tolerate(const ErrorData &error) {
+bool log_and_ignore(const ErrorData &error) {
     static bool has_logged = false;
     if (error.sqlerrcode == ERRCODE_QUERY_CANCELED)
         return false;
@@ -70,16 +70,16 @@ bool try_attach_slots() {
         attach_slots();
         return true;
     };
-    return slots != nullptr || in_subtransaction(attach, tolerate);
+    return slots != nullptr || in_subtransaction(attach, log_and_ignore);
 }
 
-// Calls `use` with the entry of the process, and returns the result. `use` runs under a spinlock,
-// so it must only copy and compare.
-template <typename Use> auto with_entry(const PGPROC *process, Use use) {
+// Calls `callback` with the entry of the process, and returns the result. `callback` runs under a
+// spinlock, so it must only copy and compare.
+template <typename Callback> auto with_entry(const PGPROC *process, Callback callback) {
     Assert(process - ProcGlobal->allProcs < MaxBackends);
     Slot &slot = slots[process - ProcGlobal->allProcs];
     SpinLockAcquire(&slot.mutex);
-    const auto result = use(slot.entry);
+    const auto result = callback(slot.entry);
     SpinLockRelease(&slot.mutex);
     return result;
 }
@@ -93,11 +93,11 @@ std::optional<Candidate> candidate_of(const PGPROC *process, const LOCKTAG &gate
     if (found.pid == 0 || found.pid != process->pid || !is_same_tag(found.gate, gate))
         return std::nullopt;
     return Candidate{pstrdup(found.owner),
-                     present_name(pstrdup(found.role)),
+                     latest_role_name(pstrdup(found.role)),
                      found.ttl,
                      is_first ? 0 : found.deadline,
                      process,
-                     found.candidacy};
+                     found.generation};
 }
 
 } // namespace
@@ -112,7 +112,7 @@ bool become_candidate(const Request &request, std::optional<Usec> deadline) {
     memcpy(next.role, role.data(), role.size());
     memcpy(next.owner, request.claim.owner.data(), request.claim.owner.size());
     return with_entry(MyProc, [&next](Entry &entry) {
-        next.candidacy = entry.candidacy + 1;
+        next.generation = entry.generation + 1;
         entry = next;
         return true;
     });
@@ -141,7 +141,7 @@ std::optional<Candidate> first_candidate(const LOCKTAG &gate) {
 
 std::optional<Candidate> find_candidate(const LOCKTAG &gate, std::string_view owner,
                                         std::string_view role) {
-    if (!has_queue(gate))
+    if (!has_waiters(gate))
         return std::nullopt;
     const LockData *locks = GetLockStatusData();
     std::optional<Candidate> found;
@@ -174,7 +174,7 @@ const PGPROC *process_chosen_for(const LOCKTAG &gate, std::int64_t token) {
 
 bool choose_candidate(const Candidate &candidate, std::int64_t token) {
     return with_entry(candidate.process, [&candidate, token](Entry &entry) {
-        const bool still_waits = entry.pid != 0 && entry.candidacy == candidate.candidacy;
+        const bool still_waits = entry.pid != 0 && entry.generation == candidate.generation;
         if (still_waits)
             entry.token = token;
         return still_waits;

@@ -25,7 +25,7 @@ struct Candidate {
     Usec ttl = 0;
     Usec sleeps_until = 0; // its deadline; 0 for the first in the queue, which a commit wakes
     const PGPROC *process = nullptr;
-    std::uint64_t candidacy = 0; // distinguishes the calls of the process
+    std::uint64_t generation = 0; // distinguishes the calls of the process
 };
 
 // Returns the first session in the queue, if it is a candidate. Errors: those of

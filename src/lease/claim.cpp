@@ -6,7 +6,7 @@ namespace lease {
 
 namespace {
 
-const char *reason_for_not_held(const Row *row, Usec now) {
+const char *not_held_detail(const Row *row, Usec now) {
     if (row == nullptr)
         return "There is no lease with this name.";
     if (row->owner && !row->expiry)
@@ -14,7 +14,7 @@ const char *reason_for_not_held(const Row *row, Usec now) {
     if (row->owner)
         return psprintf(
             "The lease was last held by another owner or with another token, and expired%s.",
-            time_since(row->expiry, now));
+            format_time_ago(row->expiry, now));
     if (row->last_end == TenureEnd::released)
         return "The lease was released.";
     if (row->last_end == TenureEnd::broken)
@@ -22,11 +22,11 @@ const char *reason_for_not_held(const Row *row, Usec now) {
     return "The lease has no owner.";
 }
 
-const char *reason_for_held_by_other(const Row &row, const Claim &claim, Usec now) {
+const char *held_by_other_detail(const Row &row, const Claim &claim, Usec now) {
     if (row.last_owner == claim.owner && row.last_end == TenureEnd::expired)
         return psprintf("The lease expired, and another owner acquired it%s.",
-                        time_since(row.acquired_at, now));
-    return psprintf("Another owner acquired the lease%s.", time_since(row.acquired_at, now));
+                        format_time_ago(row.acquired_at, now));
+    return psprintf("Another owner acquired the lease%s.", format_time_ago(row.acquired_at, now));
 }
 
 } // namespace
@@ -35,18 +35,18 @@ ClaimStatus claim_status(LeaseTuple &lease, const Claim &claim, Usec now) {
     const Row *row = lease.row_or_null();
     Claim checked = claim;
     if (row != nullptr && row->owner == claim.owner) {
-        if (!lease.entitled) // a row that was inserted manually may have no role
-            lease.entitled = !row->granted_to || has_privileges_of(*row->granted_to);
-        checked.entitled = *lease.entitled;
+        if (!lease.has_role) // a row that was inserted manually may have no role
+            lease.has_role = !row->granted_to || has_privileges_of(*row->granted_to);
+        checked.has_role = *lease.has_role;
     }
     return claim_status_at(row, checked, now);
 }
 
 bool prepare_held_row(LeaseTuple &lease, const Claim &claim, Usec *now) {
-    switch (prepare_change(lease, Step::renewal)) {
+    switch (prepare_change(lease, ChangeKind::renewal)) {
     case RowStatus::locked: {
         const Lockers lockers = lockers_of(lease);
-        release_tuple(lease); // no pin during a wait
+        unpin_tuple(lease); // no pin during a wait
         wait_for_lockers(lockers, {std::nullopt, true});
         return false;
     }
@@ -59,7 +59,7 @@ bool prepare_held_row(LeaseTuple &lease, const Claim &claim, Usec *now) {
     return claim_status(lease, claim, *now) == ClaimStatus::holder;
 }
 
-const char *condition_for(ClaimStatus status) {
+const char *claim_status_phrase(ClaimStatus status) {
     switch (status) {
     case ClaimStatus::holder:
     case ClaimStatus::not_held:
@@ -74,17 +74,17 @@ const char *condition_for(ClaimStatus status) {
     return "not held";
 }
 
-const char *reason_for(ClaimStatus status, const Row *row, const Claim &claim, Usec now) {
+const char *claim_status_detail(ClaimStatus status, const Row *row, const Claim &claim, Usec now) {
     switch (status) {
     case ClaimStatus::holder:
         break;
     case ClaimStatus::not_held:
-        return reason_for_not_held(row, now);
+        return not_held_detail(row, now);
     case ClaimStatus::expired:
-        return psprintf("The lease expired%s.", time_since(row->expiry, now));
+        return psprintf("The lease expired%s.", format_time_ago(row->expiry, now));
     case ClaimStatus::held_by_other:
     case ClaimStatus::other_role:
-        return reason_for_held_by_other(*row, claim, now);
+        return held_by_other_detail(*row, claim, now);
     case ClaimStatus::other_tenure:
         return psprintf("Token %lld %s. The current token is %lld.",
                         (long long)claim.token.value_or(0),
@@ -103,7 +103,7 @@ const char *describe_tenure(const Row &row) {
                     owner.data(), with_role, (long long)row.token);
 }
 
-const char *time_since(const std::optional<Usec> &instant, Usec now) {
+const char *format_time_ago(const std::optional<Usec> &instant, Usec now) {
     if (!instant || *instant <= -timestamp_end)
         return "";
     return psprintf(" %.1f s ago", (double)(now - *instant) / 1000000.0);

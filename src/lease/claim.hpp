@@ -14,9 +14,9 @@ struct Request {
     std::string_view name;
     Claim claim;
     Usec ttl;
-    bool only_new_tenure = false;   // a current tenure of the owner counts as one of another owner
-    bool is_candidate = false;      // a holder can hand the lease over to this call
-    NewRow *later_insert = nullptr; // receives a missing row, with the outcome insert_left
+    bool only_new_tenure = false; // a current tenure of the owner counts as one of another owner
+    bool is_candidate = false;    // a holder can hand the lease over to this call
+    NewRow *deferred_insert = nullptr; // receives a missing row, with the outcome insert_deferred
 };
 
 // Returns the status of the claim, including the role of the caller.
@@ -42,7 +42,7 @@ bool change_as_holder(Table &table, std::string_view name, const Claim &claim, A
         if (held && prepare_held_row(lease, claim, &now) && allowed(lease.row) &&
             change(lease, now))
             return true;
-        release_tuple(lease);
+        unpin_tuple(lease);
         if (!held)
             return false;
     }
@@ -55,16 +55,16 @@ inline bool any_row(const Row &) {
 // These functions return text for messages, in the current memory context.
 
 // Completes the message `lease "x" is ...`.
-const char *condition_for(ClaimStatus status);
+const char *claim_status_phrase(ClaimStatus status);
 
 // Returns a sentence that explains the status of the claim. `row` is null if the lease has no row.
-const char *reason_for(ClaimStatus status, const Row *row, const Claim &claim, Usec now);
+const char *claim_status_detail(ClaimStatus status, const Row *row, const Claim &claim, Usec now);
 
 // Describes the last tenure of the row.
 const char *describe_tenure(const Row &row);
 
 // Returns " 3.2 s ago", or an empty text if the time is unknown.
-const char *time_since(const std::optional<Usec> &instant, Usec now);
+const char *format_time_ago(const std::optional<Usec> &instant, Usec now);
 
 } // namespace lease
 

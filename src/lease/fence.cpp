@@ -14,23 +14,25 @@ namespace {
 struct PassedFence {
     PassedFence *next;
     SubTransactionId subtransaction;
-    Usec query; // start of the query that passed the fence, if the query is its own transaction, or
-                // 0
+    Usec autocommit_start; // start of the query that passed the fence, if the query is its own
+                           // transaction, or
+                           // 0
     size_t length;
     char name[FLEXIBLE_ARRAY_MEMBER];
 };
 
-PassedFence *passed;
+PassedFence *passed_fences;
 
 // Warns if the transaction ends after a single query. The first query of a pipeline looks like its
 // own transaction until another statement begins.
 void warn_if_useless() {
-    if (passed == nullptr || passed->query != GetCurrentStatementStartTimestamp() ||
+    if (passed_fences == nullptr ||
+        passed_fences->autocommit_start != GetCurrentStatementStartTimestamp() ||
         TransactionIdIsValid(GetTopTransactionIdIfAny()))
         return;
     ereport(WARNING, (errcode(ERRCODE_NO_ACTIVE_SQL_TRANSACTION),
                       errmsg("fence of lease \"%s\" ended with its statement",
-                             pnstrdup(passed->name, passed->length)),
+                             pnstrdup(passed_fences->name, passed_fences->length)),
                       errdetail("A fence protects only writes of the same transaction."),
                       errhint("Call lease_fence() after BEGIN, in the transaction that writes.")));
 }
@@ -39,7 +41,7 @@ void on_transaction_end(XactEvent event, void *) {
     if (event == XACT_EVENT_PRE_COMMIT)
         warn_if_useless();
     if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE)
-        passed = nullptr;
+        passed_fences = nullptr;
 }
 
 // The end of a subtransaction forgets its fences, or gives them to the parent.
@@ -48,10 +50,10 @@ void on_subtransaction_end(SubXactEvent event, SubTransactionId ended, SubTransa
     if (event != SUBXACT_EVENT_COMMIT_SUB && event != SUBXACT_EVENT_ABORT_SUB)
         return;
     // The list begins with the fences of the newest subtransaction.
-    for (PassedFence *fence = passed; fence != nullptr && fence->subtransaction == ended;
+    for (PassedFence *fence = passed_fences; fence != nullptr && fence->subtransaction == ended;
          fence = fence->next) {
         if (event == SUBXACT_EVENT_ABORT_SUB)
-            passed = fence->next;
+            passed_fences = fence->next;
         else
             fence->subtransaction = parent;
     }
@@ -62,12 +64,13 @@ void remember_passed(std::string_view name, Oid function) {
         return;
     auto *fence = (PassedFence *)MemoryContextAlloc(TopTransactionContext,
                                                     offsetof(PassedFence, name) + name.size());
-    fence->next = passed;
+    fence->next = passed_fences;
     fence->subtransaction = GetCurrentSubTransactionId();
-    fence->query = is_query_of_its_own(function) ? GetCurrentStatementStartTimestamp() : 0;
+    fence->autocommit_start =
+        is_autocommit_read_only_query(function) ? GetCurrentStatementStartTimestamp() : 0;
     fence->length = name.size();
     memcpy(fence->name, name.data(), name.size());
-    passed = fence;
+    passed_fences = fence;
 }
 
 void check_snapshot(Table &table, std::string_view name, std::int64_t token) {
@@ -82,7 +85,7 @@ void check_snapshot(Table &table, std::string_view name, std::int64_t token) {
 
 // Returns the row of the current tenure, or raises an error if the token is not that of this
 // tenure. The caller does not have to be the owner.
-LeaseTuple require_current(Table &table, std::string_view name, std::int64_t token) {
+LeaseTuple require_current_token(Table &table, std::string_view name, std::int64_t token) {
     LeaseTuple lease = find_tuple(table, name);
     const Row *row = lease.row_or_null();
     const Claim claim{row != nullptr && row->owner ? *row->owner : std::string_view(), token};
@@ -98,7 +101,7 @@ LeaseTuple require_current(Table &table, std::string_view name, std::int64_t tok
                  errdetail_internal("%s", status == ClaimStatus::other_role
                                               ? "The lease was granted to a role whose privileges "
                                                 "the current user does not have."
-                                              : reason_for(status, row, claim, now)),
+                                              : claim_status_detail(status, row, claim, now)),
                  errhint("Stop the work that the lease protects, because the lease was lost.")));
     return lease;
 }
@@ -106,19 +109,19 @@ LeaseTuple require_current(Table &table, std::string_view name, std::int64_t tok
 // Takes the gate until the transaction ends. Checks the token before, because a caller with an old
 // token must not block other sessions. Checks the token again afterwards, because the tenure may
 // have ended during a wait.
-void take_gate_of_current(Table &table, std::string_view name, std::int64_t token) {
+void check_token_and_share_gate(Table &table, std::string_view name, std::int64_t token) {
     const LOCKTAG gate = gate_tag(name);
-    LeaseTuple lease = require_current(table, name, token);
-    const bool at_once = try_lock(gate, gate_shared);
+    LeaseTuple lease = require_current_token(table, name, token);
+    const bool got_gate = try_lock(gate, gate_shared);
     const bool still_current =
-        at_once && is_unchanged(lease) && state_at(&lease.row, read_clock()) == State::held;
-    release_tuple(lease); // no pin during a wait
+        got_gate && is_unchanged(lease) && state_at(&lease.row, read_clock()) == State::held;
+    unpin_tuple(lease); // no pin during a wait
     if (still_current)
         return;
-    if (!at_once)
+    if (!got_gate)
         take_lock(gate, gate_shared);
-    lease = require_current(table, name, token);
-    release_tuple(lease);
+    lease = require_current_token(table, name, token);
+    unpin_tuple(lease);
 }
 
 } // namespace
@@ -129,13 +132,13 @@ void register_fence_callbacks() {
 }
 
 void pass_fence(Table &table, Oid function, std::string_view name, std::int64_t token) {
-    take_gate_of_current(table, name, token);
+    check_token_and_share_gate(table, name, token);
     check_snapshot(table, name, token);
     remember_passed(name, function);
 }
 
 bool has_passed_fence(std::string_view name) {
-    for (const PassedFence *fence = passed; fence != nullptr; fence = fence->next)
+    for (const PassedFence *fence = passed_fences; fence != nullptr; fence = fence->next)
         if (std::string_view(fence->name, fence->length) == name)
             return true;
     return false;

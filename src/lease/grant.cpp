@@ -16,7 +16,7 @@ namespace {
 
 // Returns the expiry if another owner holds the lease. Most failed attempts stop here, so this
 // deforms only the first columns of the tuple.
-std::optional<Usec> end_of_other_tenure(LeaseTuple &lease, const Claim &claim, Usec now) {
+std::optional<Usec> other_holders_expiry(LeaseTuple &lease, const Claim &claim, Usec now) {
     if (!BufferIsValid(lease.buffer))
         return std::nullopt;
     const Row row = owner_and_expiry_from_tuple(*lease.table, &lease.tuple);
@@ -27,15 +27,15 @@ std::optional<Usec> end_of_other_tenure(LeaseTuple &lease, const Claim &claim, U
 // Refuses the lease during a recovery period, and otherwise makes the caller start over. Even the
 // owner in the row is refused, because the server may have lost its release and a later grant.
 Attempt check_recovery_period(LeaseTuple &lease) {
-    release_tuple(lease); // the check can wait for a lock
-    const std::optional<Usec> end = end_of_recovery_period(*lease.table);
+    unpin_tuple(lease); // the check can wait for a lock
+    const std::optional<Usec> end = refresh_recovery_period(*lease.table);
     return end ? Attempt{Outcome::unavailable, 0, *end} : Attempt{Outcome::changed};
 }
 
 // Renews a lease that the owner held in step 1. That starts no tenure, so it needs no gate.
-Attempt extend_own(LeaseTuple &lease, const Request &request) {
+Attempt renew_own_tenure(LeaseTuple &lease, const Request &request) {
     const Usec expiry = *lease.row.expiry;
-    const RowStatus status = prepare_change(lease, Step::renewal);
+    const RowStatus status = prepare_change(lease, ChangeKind::renewal);
     if (status == RowStatus::locked)
         return {Outcome::own_row_locked, 0, expiry, lockers_of(lease)};
     if (status == RowStatus::changed)
@@ -46,10 +46,10 @@ Attempt extend_own(LeaseTuple &lease, const Request &request) {
         return {Outcome::changed};
     }
     const std::int64_t token = lease.row.token;
-    const bool follows_tenure = lease.row.last_owner.has_value();
+    const bool has_predecessor = lease.row.last_owner.has_value();
     if (!extend_tenure(lease, request, now))
         return {Outcome::changed};
-    if (follows_tenure)
+    if (has_predecessor)
         warn_of_unseen_grant(*lease.table, lease.name, token);
     return {Outcome::granted, token};
 }
@@ -60,10 +60,10 @@ std::optional<Attempt> prepare_write(LeaseTuple &lease) {
     if (lease.row_or_null() == nullptr) {
         if (is_being_inserted(lease))
             return Attempt{Outcome::unavailable};
-        lock_for_change(*lease.table);
+        lock_table_for_write(*lease.table);
         return std::nullopt;
     }
-    const RowStatus status = prepare_change(lease, Step::grant);
+    const RowStatus status = prepare_change(lease, ChangeKind::grant);
     if (status == RowStatus::locked)
         return Attempt{Outcome::row_locked, 0, 0, lockers_of(lease)};
     if (status == RowStatus::changed)
@@ -75,10 +75,10 @@ std::optional<Attempt> prepare_write(LeaseTuple &lease) {
 // the holder crashed or was too slow.
 Attempt replace_tenure(LeaseTuple &lease, const Request &request, Usec now) {
     const Row next =
-        start_tenure(lease, &lease.row, request.claim.owner, current_role(), request.ttl, now);
+        new_tenure_row(lease, &lease.row, request.claim.owner, current_role(), request.ttl, now);
     // Format the message now, because the write unpins the old tuple.
     const bool expired = lease.row.owner && lease.row.expiry;
-    const char *when = expired ? time_since(lease.row.expiry, now) : "";
+    const char *when = expired ? format_time_ago(lease.row.expiry, now) : "";
     const char *last_tenure = expired ? describe_tenure(lease.row) : "";
     if (!change_row(lease, next))
         return {Outcome::changed};
@@ -95,12 +95,12 @@ Attempt replace_tenure(LeaseTuple &lease, const Request &request, Usec now) {
 Attempt insert_tenure(const LeaseTuple &lease, const Request &request, Usec now) {
     // nextval() may write WAL, which must not count as a write of user data.
     begin_asynchronous_write();
-    NewRow next{lease.name, start_tenure(lease, nullptr, request.claim.owner, current_role(),
-                                         request.ttl, now)};
+    NewRow next{lease.name, new_tenure_row(lease, nullptr, request.claim.owner, current_role(),
+                                           request.ttl, now)};
     end_asynchronous_write();
-    if (request.later_insert != nullptr) {
-        *request.later_insert = next;
-        return {Outcome::insert_left};
+    if (request.deferred_insert != nullptr) {
+        *request.deferred_insert = next;
+        return {Outcome::insert_deferred};
     }
     // If nothing was inserted and no row exists, either a conflicting row has been deleted again,
     // or a trigger suppresses the INSERT. Only the trigger will do so every time.
@@ -110,7 +110,7 @@ Attempt insert_tenure(const LeaseTuple &lease, const Request &request, Usec now)
             return {Outcome::granted, next.row.token};
         LeaseTuple other = find_tuple(*lease.table, lease.name);
         const bool exists = other.row_or_null() != nullptr;
-        release_tuple(other);
+        unpin_tuple(other);
         if (exists)
             return {Outcome::changed};
     }
@@ -127,28 +127,28 @@ Attempt give_up_gate(const LOCKTAG &gate, const Attempt &failure) {
 }
 
 // Runs the six steps of a grant on the result of locate_tuple().
-Attempt grant_once(LeaseTuple &lease, const Request &request, QueuePlace place) {
+Attempt grant_once(LeaseTuple &lease, const Request &request, QueuePosition position) {
     // 1. Read the row without locking it, and go on only if the lease is available.
     const Usec read_at = read_clock();
-    if (const std::optional<Usec> expiry = end_of_other_tenure(lease, request.claim, read_at))
+    if (const std::optional<Usec> expiry = other_holders_expiry(lease, request.claim, read_at))
         return {Outcome::unavailable, 0, *expiry};
-    read_tuple(lease);
-    const Prospect prospect = prospect_of(lease, request, read_at);
-    if (prospect == Prospect::unavailable)
+    deform_tuple(lease);
+    const Availability availability = availability_of(lease, request, read_at);
+    if (availability == Availability::unavailable)
         return {Outcome::unavailable, 0, *lease.row.expiry};
-    if (!knows_grants_are_allowed(*lease.table))
+    if (!recovery_is_known_over(*lease.table))
         return check_recovery_period(lease);
-    if (prospect == Prospect::own)
-        return extend_own(lease, request);
+    if (availability == Availability::held_by_caller)
+        return renew_own_tenure(lease, request);
 
     // 2. Do not overtake the backends that wait in the queue.
     const LOCKTAG gate = gate_tag(lease.name);
-    if (place == QueuePlace::none && has_queue(gate))
+    if (position == QueuePosition::none && has_waiters(gate))
         return {Outcome::unavailable};
 
     // 3. Take the gate, which proves that no other fenced transaction is still open.
     if (!try_lock(gate, gate_exclusive))
-        return attempt_behind_fences(lease);
+        return classify_gate_conflict(lease);
 
     // 4. Check for a row lock. Waiting for one while we hold the gate could deadlock.
     if (const std::optional<Attempt> conflict = prepare_write(lease))
@@ -163,24 +163,24 @@ Attempt grant_once(LeaseTuple &lease, const Request &request, QueuePlace place) 
     }
 
     // 6. Generate a token, and replace exactly the row version that step 1 read.
-    choose_commit(*lease.table, row, request.ttl, now);
+    choose_commit_level(*lease.table, row, request.ttl, now);
     const Attempt attempt =
         row != nullptr ? replace_tenure(lease, request, now) : insert_tenure(lease, request, now);
     if (attempt.outcome == Outcome::changed)
         return give_up_gate(gate, attempt);
     if (attempt.outcome == Outcome::granted)
-        announce_grant(lease.name, attempt.token);
+        finish_grant(lease.name, attempt.token);
     return attempt;
 }
 
 } // namespace
 
-Attempt attempt_grant(Table &table, const Request &request, QueuePlace place) {
+Attempt grant_nowait(Table &table, const Request &request, QueuePosition position) {
     for (;;) {
         CHECK_FOR_INTERRUPTS();
         LeaseTuple lease = locate_tuple(table, request.name);
-        const Attempt attempt = grant_once(lease, request, place);
-        release_tuple(lease);
+        const Attempt attempt = grant_once(lease, request, position);
+        unpin_tuple(lease);
         if (attempt.outcome != Outcome::changed)
             return attempt;
     }
@@ -188,15 +188,15 @@ Attempt attempt_grant(Table &table, const Request &request, QueuePlace place) {
 
 std::optional<std::int64_t> try_lease(Table &table, const Request &request, PurgeWait &purge_wait) {
     for (;;) {
-        const Attempt attempt = attempt_grant(table, request, QueuePlace::none);
+        const Attempt attempt = grant_nowait(table, request, QueuePosition::none);
         if (attempt.outcome == Outcome::granted)
             return attempt.token;
-        if (!wait_in_try(attempt, purge_wait))
+        if (!wait_if_retryable(attempt, purge_wait))
             return std::nullopt;
     }
 }
 
-bool wait_in_try(const Attempt &attempt, PurgeWait &purge_wait) {
+bool wait_if_retryable(const Attempt &attempt, PurgeWait &purge_wait) {
     if (attempt.outcome != Outcome::own_row_locked)
         return attempt.outcome == Outcome::row_locked &&
                wait_for_purge(attempt.lockers, purge_wait);
@@ -204,25 +204,25 @@ bool wait_in_try(const Attempt &attempt, PurgeWait &purge_wait) {
     return true;
 }
 
-void announce_grant(std::string_view name, std::int64_t token) {
+void finish_grant(std::string_view name, std::int64_t token) {
     wake_watchers_at_commit(gate_tag(name));
     warn_of_old_snapshot(name, token);
 }
 
-Row start_tenure(const LeaseTuple &lease, const Row *last, std::string_view owner,
-                 std::string_view role, Usec ttl, Usec now) {
-    if (last != nullptr && !has_next_token(*last))
+Row new_tenure_row(const LeaseTuple &lease, const Row *previous, std::string_view owner,
+                   std::string_view role, Usec ttl, Usec now) {
+    if (previous != nullptr && !has_next_token(*previous))
         ereport(ERROR,
                 (errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
                  errmsg("no token is left for lease \"%s\"",
                         pnstrdup(lease.name.data(), lease.name.size())),
                  errdetail("Token %lld in its row is too close to the maximum of type bigint.",
-                           (long long)last->token),
+                           (long long)previous->token),
                  errhint("If the token was inserted manually, set it to 0 in \"dist_lock\".")));
     const Usec expiry = expiry_after(now, ttl);
-    const std::int64_t token = draw_token(*lease.table, last);
-    note_own_grant(lease, token);
-    return granted(last, {owner, role, ttl, expiry, token, now});
+    const std::int64_t token = generate_token(*lease.table, previous);
+    record_own_grant(lease, token);
+    return row_after_grant(previous, {owner, role, ttl, expiry, token, now});
 }
 
 } // namespace lease

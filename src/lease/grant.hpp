@@ -17,20 +17,20 @@ std::optional<std::int64_t> try_lease(Table &table, const Request &request, Purg
 
 // Grants or extends the lease if that is possible without waiting. Only a lock on the whole table
 // makes this function wait. Never returns `changed`.
-Attempt attempt_grant(Table &table, const Request &request, QueuePlace place);
+Attempt grant_nowait(Table &table, const Request &request, QueuePosition position);
 
 // Waits if another attempt of a try may then succeed. It waits for a purge, or for transactions
 // that have locked the row of the owner's own tenure. Returns false if it would not.
-bool wait_in_try(const Attempt &attempt, PurgeWait &purge_wait);
+bool wait_if_retryable(const Attempt &attempt, PurgeWait &purge_wait);
 
 // Follows the write of a new tenure. Wakes its watchers at the commit, and warns of an old
 // snapshot.
-void announce_grant(std::string_view name, std::int64_t token);
+void finish_grant(std::string_view name, std::int64_t token);
 
 // Returns the row of a new tenure that begins at `now`, and draws its token. The caller holds the
 // gate. Errors: 22008 if no timestamp can represent the expiry; 22003 if no token is left.
-Row start_tenure(const LeaseTuple &lease, const Row *last, std::string_view owner,
-                 std::string_view role, Usec ttl, Usec now);
+Row new_tenure_row(const LeaseTuple &lease, const Row *previous, std::string_view owner,
+                   std::string_view role, Usec ttl, Usec now);
 
 } // namespace lease
 

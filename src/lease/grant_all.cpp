@@ -7,42 +7,45 @@ namespace lease {
 
 namespace {
 
-// Calls `attempt_one` for each lease, in the order of the names, until one is not granted.
+// Calls `try_one` for each lease, in the order of the names, until one is not granted.
 // Looks past leases that only have a queue, whose sessions may all wait for a later lease.
-template <typename AttemptOne>
-JointAttempt attempt_each(const JointRequest &request, int awaited, AttemptOne attempt_one) {
-    JointAttempt joint;
-    for_each_name(request.names, [&](int place) {
-        const QueuePlace queue = place == awaited ? QueuePlace::first : QueuePlace::none;
-        const Attempt attempt = attempt_one(place, queue);
+template <typename TryOne>
+MultiAttempt find_first_failure(const MultiRequest &request, int queue_index, TryOne try_one) {
+    MultiAttempt result;
+    for_each_name(request.names, [&](int index) {
+        const QueuePosition position =
+            index == queue_index ? QueuePosition::head : QueuePosition::none;
+        const Attempt attempt = try_one(index, position);
         const bool is_free =
             attempt.outcome == Outcome::granted || attempt.outcome == Outcome::queued;
-        if (joint.is_granted() || !is_free)
-            joint = {attempt, place};
+        if (result.is_granted() || !is_free)
+            result = {attempt, index};
         return is_free;
     });
-    return joint;
+    return result;
 }
 
 // Opens and closes the table itself, so that a subtransaction can undo all of it.
-JointAttempt grant_each(const JointRequest &request, int awaited, std::int64_t *tokens) {
+MultiAttempt grant_in_order(const MultiRequest &request, int queue_index, std::int64_t *tokens) {
     Table table = open_table(request.function, RowExclusiveLock);
-    const JointAttempt joint = attempt_each(request, awaited, [&](int place, QueuePlace queue) {
-        const Attempt attempt = attempt_grant(table, request.at(place), queue);
-        tokens[place] = attempt.token;
-        return attempt;
-    });
+    const MultiAttempt result =
+        find_first_failure(request, queue_index, [&](int index, QueuePosition position) {
+            const Attempt attempt = grant_nowait(table, request.at(index), position);
+            tokens[index] = attempt.token;
+            return attempt;
+        });
     close_table(table);
-    return joint;
+    return result;
 }
 
 // A lease that the owner holds is extended without its gate.
-int count_gates(Table &table, const JointRequest &request) {
+int count_gates(Table &table, const MultiRequest &request) {
     int gates = 0;
-    for_each_name(request.names, [&](int place) {
+    for_each_name(request.names, [&](int index) {
         CHECK_FOR_INTERRUPTS();
-        gates += find_prospect(table, request.at(place)) != Prospect::own ? 1 : 0;
-        return gates <= most_gates();
+        gates +=
+            look_up_availability(table, request.at(index)) != Availability::held_by_caller ? 1 : 0;
+        return gates <= max_gates();
     });
     return gates;
 }
@@ -51,29 +54,30 @@ int count_gates(Table &table, const JointRequest &request) {
 
 // Looks at all leases before it changes one. So it has to undo changes only if another transaction
 // takes or locks a lease at the same moment.
-JointAttempt attempt_grants(Table &table, const JointRequest &request, int awaited,
-                            std::int64_t *tokens) {
-    if (request.names.count > most_gates())
-        require_room_for_gates(count_gates(table, request));
-    JointAttempt joint = attempt_each(request, awaited, [&](int place, QueuePlace queue) {
-        return dry_run_attempt(table, request.at(place), queue);
-    });
-    close_index(table);
-    if (joint.is_granted())
-        in_subtransaction([&] {
-            joint = grant_each(request, awaited, tokens);
-            return joint.is_granted();
+MultiAttempt grant_all_nowait(Table &table, const MultiRequest &request, int queue_index,
+                              std::int64_t *tokens) {
+    if (request.names.count > max_gates())
+        check_gate_count(count_gates(table, request));
+    MultiAttempt result =
+        find_first_failure(request, queue_index, [&](int index, QueuePosition position) {
+            return dry_run_grant(table, request.at(index), position);
         });
-    return joint;
+    close_primary_key(table);
+    if (result.is_granted())
+        in_subtransaction([&] {
+            result = grant_in_order(request, queue_index, tokens);
+            return result.is_granted();
+        });
+    return result;
 }
 
-bool try_leases(Table &table, const JointRequest &request, std::int64_t *tokens) {
+bool try_leases(Table &table, const MultiRequest &request, std::int64_t *tokens) {
     PurgeWait purge_wait;
     for (;;) {
-        const JointAttempt joint = attempt_grants(table, request, -1, tokens);
-        if (joint.is_granted())
+        const MultiAttempt result = grant_all_nowait(table, request, -1, tokens);
+        if (result.is_granted())
             return true;
-        if (!wait_in_try(joint.attempt, purge_wait))
+        if (!wait_if_retryable(result.attempt, purge_wait))
             return false;
     }
 }

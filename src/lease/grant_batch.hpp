@@ -7,20 +7,20 @@
 
 namespace lease {
 
-struct Try {
-    int place = 0; // in the arguments of the call
+struct BatchEntry {
+    int index = 0; // in the arguments of the call
     Request request = {};
     // 0 if the lease is not available. Nothing if another open transaction uses the lease.
     std::optional<std::int64_t> token = {};
 };
 
-struct Tries {
+struct TryBatch {
     int count;
-    Try *entries;
+    BatchEntry *entries;
 };
 
-// Grants or extends each lease, and sets its `token`. Errors: those of attempt_grant().
-void try_each(Table &table, const Tries &tries);
+// Grants or extends each lease, and sets its `token`. Errors: those of grant_nowait().
+void try_batch_entries(Table &table, const TryBatch &tries);
 
 } // namespace lease
 

@@ -19,11 +19,11 @@ struct NextOwner {
     std::string_view role;
     Usec ttl = 0;
     std::optional<Candidate> candidate = {};
-    const char *obstacle = nullptr; // if set, there is no next owner
+    const char *refusal = nullptr; // if set, there is no next owner
 };
 
-NextOwner no_owner(const char *obstacle) {
-    return {{}, {}, 0, std::nullopt, obstacle};
+NextOwner no_owner(const char *refusal) {
+    return {{}, {}, 0, std::nullopt, refusal};
 }
 
 NextOwner owner_of(const Candidate &candidate) {
@@ -33,7 +33,7 @@ NextOwner owner_of(const Candidate &candidate) {
 NextOwner first_in_queue(const LOCKTAG &gate) {
     if (const std::optional<Candidate> first = first_candidate(gate))
         return owner_of(*first);
-    if (!has_queue(gate))
+    if (!has_waiters(gate))
         return no_owner("No session is waiting for the lease. Its owner still holds it.");
     return no_owner("The first waiting session cannot accept the lease, for example because it "
                     "waits for several leases.");
@@ -46,7 +46,8 @@ NextOwner find_next_owner(const LeaseTuple &lease, std::optional<std::string_vie
         return first_in_queue(gate);
     // Keeps the role, because any role could wait under the name of the successor.
     const Row &row = lease.row;
-    const std::string_view role = row.granted_to ? present_name(*row.granted_to) : current_role();
+    const std::string_view role =
+        row.granted_to ? latest_role_name(*row.granted_to) : current_role();
     const std::optional<Candidate> waiting = find_candidate(gate, *successor, role);
     if (!waiting)
         return {*successor, role, row.ttl.value_or(*row.expiry - now)};
@@ -59,19 +60,19 @@ NextOwner find_next_owner(const LeaseTuple &lease, std::optional<std::string_vie
 
 } // namespace
 
-const char *obstacle_to_hand_over(const LeaseTuple &lease,
-                                  std::optional<std::string_view> successor, Usec now) {
-    return find_next_owner(lease, successor, now).obstacle;
+const char *hand_over_refusal(const LeaseTuple &lease, std::optional<std::string_view> successor,
+                              Usec now) {
+    return find_next_owner(lease, successor, now).refusal;
 }
 
 bool write_hand_over(LeaseTuple &lease, std::optional<std::string_view> successor, Usec now) {
     const NextOwner next = find_next_owner(lease, successor, now);
-    if (next.obstacle != nullptr)
+    if (next.refusal != nullptr)
         return false;
     // The old owner may wait for its next turn, and must not find its tenure again after a crash.
     require_durable_commit();
-    const Row last = ended(lease.row, TenureEnd::released, now);
-    const Row row = start_tenure(lease, &last, next.owner, next.role, next.ttl, now);
+    const Row last = row_after_end(lease.row, TenureEnd::released, now);
+    const Row row = new_tenure_row(lease, &last, next.owner, next.role, next.ttl, now);
     if (next.candidate && !choose_candidate(*next.candidate, row.token))
         return false;
     return change_row(lease, row);

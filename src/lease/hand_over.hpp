@@ -9,8 +9,8 @@ namespace lease {
 
 // Returns why no owner can accept the held lease, as the detail of a message, or null. Without a
 // successor, the lease is for the first session in the queue.
-const char *obstacle_to_hand_over(const LeaseTuple &lease,
-                                  std::optional<std::string_view> successor, Usec now);
+const char *hand_over_refusal(const LeaseTuple &lease, std::optional<std::string_view> successor,
+                              Usec now);
 
 // Begins the next tenure in a row that is ready for the change. The caller holds the gate. Returns
 // false if the queue has changed, or another transaction has changed the row first.

@@ -18,24 +18,24 @@ struct Names {
 // Sorted names, each once.
 struct SortedNames {
     Names names;
-    int given;   // number of names that the caller has given
-    int *places; // for each of them: its place in `names`
+    int given;    // number of names that the caller has given
+    int *indexes; // for each of them: its place in `names`
 };
 
 // The result uses the bytes of the given names.
 SortedNames sort_names(const Names &given);
 
-// Calls `use` with the place of each name until it returns false. Frees the memory of each call,
-// except the last one, whose memory lasts as long as the caller's.
-template <typename Use> void for_each_name(const Names &names, Use use) {
+// Calls `callback` with the place of each name until it returns false. Frees the memory of each
+// call, except the last one, whose memory lasts as long as the caller's.
+template <typename Callback> void for_each_name(const Names &names, Callback callback) {
     const MemoryContext caller = CurrentMemoryContext;
     const MemoryContext per_name =
         AllocSetContextCreate(caller, "one of several leases", ALLOCSET_DEFAULT_SIZES);
-    bool goes_on = true;
-    for (int place = 0; place < names.count && goes_on; place++) {
+    bool keep_going = true;
+    for (int index = 0; index < names.count && keep_going; index++) {
         MemoryContextReset(per_name);
         MemoryContextSwitchTo(per_name);
-        goes_on = use(place);
+        keep_going = callback(index);
         MemoryContextSwitchTo(caller);
     }
 }

@@ -17,7 +17,8 @@ void write_note(const Table &table, std::string_view name, std::int64_t token,
     const Oid types[] = {TEXTOID, INT8OID, TEXTOID};
     Datum values[] = {text_datum(name), Int64GetDatum(token), note ? text_datum(*note) : (Datum)0};
     const char nulls[] = {' ', ' ', note ? ' ' : 'n'};
-    run_as_owner(statement, notes, ACL_INSERT | ACL_UPDATE, text, {3, types, values, nulls, false});
+    run_statement(statement, notes, ACL_INSERT | ACL_UPDATE, text,
+                  {3, types, values, nulls, false});
     table_close(notes, NoLock);
 }
 
@@ -26,10 +27,10 @@ void write_note(const Table &table, std::string_view name, std::int64_t token,
 bool set_note(Table &table, std::string_view name, const Claim &claim,
               std::optional<std::string_view> note) {
     if (!OidIsValid(table.notes))
-        refuse_definition("Table \"dist_lock_note\" does not exist.");
+        report_bad_definition("Table \"dist_lock_note\" does not exist.");
     LeaseTuple lease = find_tuple(table, name);
     const bool held = claim_status(lease, claim, read_clock()) == ClaimStatus::holder;
-    release_tuple(lease);
+    unpin_tuple(lease);
     if (!held)
         return false;
     Datum names[] = {text_datum(name)};
@@ -52,8 +53,8 @@ void delete_notes(const Table &table, ArrayType *names, std::int64_t token) {
                  name, name);
     const Oid types[] = {TEXTARRAYOID, INT8OID};
     Datum values[] = {PointerGetDatum(names), Int64GetDatum(token)};
-    run_as_owner(statement, notes, ACL_DELETE | ACL_UPDATE, text,
-                 {2, types, values, nullptr, true});
+    run_statement(statement, notes, ACL_DELETE | ACL_UPDATE, text,
+                  {2, types, values, nullptr, true});
     table_close(notes, NoLock);
 }
 

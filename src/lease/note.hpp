@@ -10,7 +10,7 @@
 namespace lease {
 
 // The maximum length of a note, in bytes.
-constexpr std::size_t longest_note = 1000;
+constexpr std::size_t max_note_length = 1000;
 
 // Replaces the note of the claimant's tenure, or removes it. Returns false if the claimant does not
 // hold the lease. Errors: 40001, 55P03, 40P01, 57014 if another transaction changes the same note.

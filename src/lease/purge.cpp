@@ -32,19 +32,20 @@ void collect_idle(Table &table, Usec idle, BlockNumber &next, Batch &found) {
     const TableScanDesc scan =
         table_beginscan_strat(table.heap, SnapshotSelf, 0, nullptr, true, false);
     const BlockNumber pages = ((HeapScanDesc)scan)->rs_nblocks;
-    const BlockNumber left = next < pages ? pages - next : 0; // vacuum may truncate the table
-    heap_setscanlimits(scan, left > 0 ? next : 0, left);
+    const BlockNumber remaining = next < pages ? pages - next : 0; // vacuum may truncate the table
+    heap_setscanlimits(scan, remaining > 0 ? next : 0, remaining);
     BlockNumber last = next;
     next = InvalidBlockNumber;
-    for (HeapTuple seen = nullptr; (seen = heap_getnext(scan, ForwardScanDirection)) != nullptr;) {
+    for (HeapTuple tuple = nullptr;
+         (tuple = heap_getnext(scan, ForwardScanDirection)) != nullptr;) {
         CHECK_FOR_INTERRUPTS();
-        const BlockNumber page = ItemPointerGetBlockNumber(&seen->t_self);
+        const BlockNumber page = ItemPointerGetBlockNumber(&tuple->t_self);
         if (found.count >= batch_size && page != last) {
             next = page;
             break;
         }
         last = page;
-        const Row row = row_from_tuple(table, seen);
+        const Row row = row_from_tuple(table, tuple);
         if (is_idle(&row, idle))
             found.names[found.count++] = datumCopy(table.values[col_name], false, -1);
     }
@@ -56,11 +57,11 @@ void collect_idle(Table &table, Usec idle, BlockNumber &next, Batch &found) {
 bool lock_idle(Table &table, std::string_view name, Usec idle, Row &newest) {
     LeaseTuple lease = find_tuple(table, name);
     const bool locked = is_idle(lease.row_or_null(), idle) &&
-                        prepare_change(lease, Step::removal) == RowStatus::ready &&
+                        prepare_change(lease, ChangeKind::removal) == RowStatus::ready &&
                         is_idle(&lease.row, idle) && has_next_token(lease.row);
     if (locked)
         newest.token = Max(newest.token, lease.row.token);
-    release_tuple(lease);
+    unpin_tuple(lease);
     return locked;
 }
 
@@ -73,14 +74,14 @@ std::int64_t delete_rows(Table &table, const Batch &locked) {
                                        false, TYPALIGN_INT);
     Datum values[1] = {PointerGetDatum(names)};
     delete_notes(table, names, PG_INT64_MAX);
-    return (std::int64_t)run_as_owner(statement, table.heap, ACL_DELETE, text,
-                                      {1, types, values, nullptr, true});
+    return (std::int64_t)run_statement(statement, table.heap, ACL_DELETE, text,
+                                       {1, types, values, nullptr, true});
 }
 
 // Without a primary key, a name could stand for a live lease as well.
 void require_primary_key(Table &table) {
     primary_key(table);
-    close_index(table);
+    close_primary_key(table);
 }
 
 std::int64_t purge_names(Table &table, Usec idle, const Batch &found) {
@@ -94,11 +95,11 @@ std::int64_t purge_names(Table &table, Usec idle, const Batch &found) {
             locked.names[locked.count++] = found.names[i];
     if (locked.count == 0)
         return 0;
-    // A crash must not bring the row of an old tenure back: see ends_by().
+    // A crash must not bring the row of an old tenure back: see surely_expires_by().
     require_durable_commit();
     // Only the row remembers a token that was inserted manually. So the sequence has to pass the
     // token before the row goes.
-    draw_token(table, &newest);
+    generate_token(table, &newest);
     return delete_rows(table, locked);
 }
 

@@ -6,7 +6,7 @@ namespace lease {
 
 namespace {
 
-constexpr Usec pause_between_looks = 5000;
+constexpr Usec poll_interval = 5000;
 
 enum class LockerKind : std::uint8_t { ended, purge, other };
 
@@ -14,10 +14,10 @@ LockerKind kind_of(TransactionId xid) {
     if (TransactionIdIsCurrentTransactionId(xid))
         return LockerKind::ended;
     // Checked in this order, because a transaction ends before its locks are released.
-    const bool purges = is_held_by_transaction(purge_tag(xid), ShareLock);
+    const bool is_purge = is_held_by_transaction(purge_tag(xid), ShareLock);
     if (!TransactionIdIsInProgress(xid))
         return LockerKind::ended;
-    return purges ? LockerKind::purge : LockerKind::other;
+    return is_purge ? LockerKind::purge : LockerKind::other;
 }
 
 // Returns `other` if the lockers include one, otherwise `purge` if they include one.
@@ -41,13 +41,13 @@ bool wait_for_purge(const Lockers &lockers, PurgeWait &wait) {
         const LockerKind kind = kind_of(lockers);
         if (kind == LockerKind::other)
             return false;
-        wait.met_purge = true;
-        if (wait.left <= 0)
+        wait.saw_purge = true;
+        if (wait.remaining <= 0)
             return false;
-        wait.left -= pause_between_looks; // also without a pause, which bounds the number of tries
+        wait.remaining -= poll_interval; // also without a pause, which bounds the number of tries
         if (kind == LockerKind::ended)
             return true;
-        pg_usleep(pause_between_looks);
+        pg_usleep(poll_interval);
         CHECK_FOR_INTERRUPTS();
     }
 }

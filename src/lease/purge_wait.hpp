@@ -13,14 +13,14 @@ void mark_as_purge();
 // Returns one second, or lock_timeout if it is shorter. lease_purge_batches() locks a row for some
 // milliseconds. The rest allows for a commit on a slow disk.
 inline Usec purge_wait_limit() {
-    constexpr Usec longest = 1000000;
-    return LockTimeout > 0 ? Min((Usec)LockTimeout * 1000, longest) : longest;
+    constexpr Usec max_wait = 1000000;
+    return LockTimeout > 0 ? Min((Usec)LockTimeout * 1000, max_wait) : max_wait;
 }
 
 // The waits of one call.
 struct PurgeWait {
-    Usec left = purge_wait_limit();
-    bool met_purge = false; // a purge had locked a row, and may have ended since
+    Usec remaining = purge_wait_limit();
+    bool saw_purge = false; // a purge had locked a row, and may have ended since
 };
 
 // Waits until the purges among the lockers of a row have ended. Returns true if the caller should

@@ -16,30 +16,30 @@ namespace {
 
 // What this session has read from the registers. A crash ends all sessions, and a session on a
 // standby has never read them. So no session keeps this over a recovery.
-struct Registers {
+struct RecoveryState {
     std::uint64_t generation; // table_generation() when the session read them
     Usec end;                 // of the recovery period, or 0
     Usec grace;               // length of the next recovery period, which is on disk
 };
 
-Registers known;
+RecoveryState cached;
 
 Usec recovery_grace() {
     return (Usec)std::llround(recovery_grace_seconds * 1000000.0);
 }
 
 // Returns false also if the setting was raised since, so that the session raises the register.
-bool has_read_registers() {
-    return known.generation == table_generation() && known.grace >= recovery_grace();
+bool is_state_cached() {
+    return cached.generation == table_generation() && cached.grace >= recovery_grace();
 }
 
 // Returns the length of the next recovery period. Raises it to the session's setting first, and
 // flushes the new value, because later grants do not wait for the disk.
-Usec raise_grace(const Table &table) {
-    const Usec recorded = last_value(table.grace_register).value_or(0);
+Usec record_grace(const Table &table) {
+    const Usec recorded = last_value(table.grace_sequence).value_or(0);
     if (recorded >= recovery_grace())
         return recorded;
-    set_last_value(table.grace_register, recovery_grace());
+    set_last_value(table.grace_sequence, recovery_grace());
     XLogFlush(XactLastRecEnd);
     return recovery_grace();
 }
@@ -74,9 +74,9 @@ void report_period(Usec end) {
 
 // Reads the registers, and changes them if the server has started or a recovery period has ended.
 // The caller holds the lock of the sequence in exclusive mode, and this releases it.
-void read_registers(const Table &table) {
-    const Usec grace = raise_grace(table);
-    const std::optional<std::int64_t> recovery = last_value(table.recovery_register);
+void refresh_state_and_unlock(const Table &table) {
+    const Usec grace = record_grace(table);
+    const std::optional<std::int64_t> recovery = last_value(table.recovery_sequence);
     const Usec now = read_clock();
     const Usec end = period_end(recovery, grace, now);
     // A copy of a stopped server looks like a restart. So tokens are advanced after each start.
@@ -86,51 +86,51 @@ void read_registers(const Table &table) {
         if (!recovery)
             report_period(end);
         if (recovery != -end)
-            set_last_value(table.recovery_register, -end);
+            set_last_value(table.recovery_sequence, -end);
     } else if (!recovery || *recovery < PgStartTime) {
-        set_last_value(table.recovery_register, now);
+        set_last_value(table.recovery_sequence, now);
         if (recovery && *recovery < 0)
             ereport(LOG_SERVER_ONLY, (errmsg("leases are granted again")));
     }
-    known = {table_generation(), end > now ? end : 0, grace};
+    cached = {table_generation(), end > now ? end : 0, grace};
     release_lock(sequence_tag(), ExclusiveLock);
 }
 
 } // namespace
 
-bool knows_grants_are_allowed(const Table &table) {
-    return !OidIsValid(table.recovery_register) || (has_read_registers() && known.end == 0);
+bool recovery_is_known_over(const Table &table) {
+    return !OidIsValid(table.recovery_sequence) || (is_state_cached() && cached.end == 0);
 }
 
-std::optional<Usec> end_of_recovery_period(const Table &table) {
-    if (!has_read_registers() || known.end <= read_clock()) {
+std::optional<Usec> refresh_recovery_period(const Table &table) {
+    if (!is_state_cached() || cached.end <= read_clock()) {
         take_lock(sequence_tag(), ExclusiveLock);
-        read_registers(table);
+        refresh_state_and_unlock(table);
     }
-    return known.end != 0 ? std::optional<Usec>(known.end) : std::nullopt;
+    return cached.end != 0 ? std::optional<Usec>(cached.end) : std::nullopt;
 }
 
-void prepare_asynchronous_tenures(const Table &table) {
-    if (recovery_grace_seconds > 0 && OidIsValid(table.recovery_register) &&
-        !has_read_registers() && try_lock(sequence_tag(), ExclusiveLock))
-        read_registers(table);
+void try_cache_recovery_state(const Table &table) {
+    if (recovery_grace_seconds > 0 && OidIsValid(table.recovery_sequence) && !is_state_cached() &&
+        try_lock(sequence_tag(), ExclusiveLock))
+        refresh_state_and_unlock(table);
 }
 
-void choose_commit(const Table &table, const Row *last, Usec ttl, Usec now) {
+void choose_commit_level(const Table &table, const Row *last, Usec ttl, Usec now) {
     const Usec grace = recovery_grace();
-    if (ttl <= grace && OidIsValid(table.recovery_register) && has_read_registers() &&
-        ends_by(last, now + grace))
-        allow_asynchronous_tenure();
+    if (ttl <= grace && OidIsValid(table.recovery_sequence) && is_state_cached() &&
+        surely_expires_by(last, now + grace))
+        allow_asynchronous_commit();
     else
         require_durable_commit();
 }
 
-std::optional<Usec> find_end_of_recovery_period(const Table &table) {
-    if (RecoveryInProgress() || !OidIsValid(table.recovery_register))
+std::optional<Usec> peek_recovery_period(const Table &table) {
+    if (RecoveryInProgress() || !OidIsValid(table.recovery_sequence))
         return std::nullopt;
-    const Usec grace = Max(last_value(table.grace_register).value_or(0), recovery_grace());
+    const Usec grace = Max(last_value(table.grace_sequence).value_or(0), recovery_grace());
     const Usec now = read_clock();
-    const Usec end = period_end(last_value(table.recovery_register), grace, now);
+    const Usec end = period_end(last_value(table.recovery_sequence), grace, now);
     return end > now ? std::optional<Usec>(end) : std::nullopt;
 }
 

@@ -14,23 +14,23 @@ namespace lease {
 extern double recovery_grace_seconds; // lease.recovery_grace
 
 // Returns true if this session knows that the server grants leases. Reads nothing.
-bool knows_grants_are_allowed(const Table &table);
+bool recovery_is_known_over(const Table &table);
 
 // Returns the end of the recovery period, or nothing if the server grants leases. The first call
 // after a start of the server advances the tokens. The caller holds no gate and no buffer pin.
-std::optional<Usec> end_of_recovery_period(const Table &table);
+std::optional<Usec> refresh_recovery_period(const Table &table);
 
 // Prepares the session for renewals with an asynchronous commit, unless another session holds the
 // lock that this needs. Call this before the row is found.
-void prepare_asynchronous_tenures(const Table &table);
+void try_cache_recovery_state(const Table &table);
 
 // Chooses the commit for a tenure that is granted or renewed at `now`. `last` is the row that the
 // change replaces, or null. The commit is asynchronous only if the recovery period covers the loss
 // of the change, and if the transaction writes nothing but leases.
-void choose_commit(const Table &table, const Row *last, Usec ttl, Usec now);
+void choose_commit_level(const Table &table, const Row *last, Usec ttl, Usec now);
 
 // Returns the end of the recovery period, or nothing. Changes nothing, and works on a standby.
-std::optional<Usec> find_end_of_recovery_period(const Table &table);
+std::optional<Usec> peek_recovery_period(const Table &table);
 
 } // namespace lease
 

@@ -90,10 +90,10 @@ Row released_row(const LeaseTuple &lease, const Release &release, Usec now) {
     if (!release.has_claim() || (lease.row.session_pid && !is_attached_here(lease.row)) ||
         *available_from > *lease.row.expiry)
         require_durable_commit();
-    return ended(lease.row,
-                 release.kind == ReleaseKind::by_administrator ? TenureEnd::broken
-                                                               : TenureEnd::released,
-                 *available_from);
+    return row_after_end(lease.row,
+                         release.kind == ReleaseKind::by_administrator ? TenureEnd::broken
+                                                                       : TenureEnd::released,
+                         *available_from);
 }
 
 // Writes the next row. Returns false if the caller must look again.
@@ -106,7 +106,7 @@ bool write_release(LeaseTuple &lease, const Release &release, Usec now) {
     if (!written)
         return false;
     if (is_attached_here(lease.row))
-        note_detached();
+        count_detached_lease();
     wake_at_commit(gate_tag(lease.name));
     if (broken)
         ereport(LOG_SERVER_ONLY, (errmsg("lease \"%s\" was broken by role \"%s\"",
@@ -139,12 +139,12 @@ void report_gate_holders(std::string_view name, const LOCKTAG &gate) {
 }
 
 // Takes the gate and releases the lease. Returns false if the caller must find the row again.
-bool release_behind_gate(LeaseTuple &lease, const Release &release) {
+bool take_gate_and_release(LeaseTuple &lease, const Release &release) {
     const LOCKTAG gate = gate_tag(lease.name);
     if (!try_lock(gate, gate_exclusive)) {
         if (!release.may_wait)
             return false;
-        release_tuple(lease); // no pin during a wait
+        unpin_tuple(lease); // no pin during a wait
         if (release.kind == ReleaseKind::by_administrator)
             report_gate_holders(lease.name, gate);
         take_lock(gate, gate_exclusive);
@@ -155,7 +155,7 @@ bool release_behind_gate(LeaseTuple &lease, const Release &release) {
         }
     }
     const RowStatus status =
-        prepare_change(lease, release.is_hand_over() ? Step::grant : Step::release);
+        prepare_change(lease, release.is_hand_over() ? ChangeKind::grant : ChangeKind::release);
     const Usec now = read_clock();
     if (status == RowStatus::ready && may_release(lease, release, now) &&
         write_release(lease, release, now)) {
@@ -167,7 +167,7 @@ bool release_behind_gate(LeaseTuple &lease, const Release &release) {
     release_lock(gate, gate_exclusive);
     if (status == RowStatus::locked && release.may_wait) {
         const Lockers lockers = lockers_of(lease);
-        release_tuple(lease);
+        unpin_tuple(lease);
         wait_for_lockers(lockers, {std::nullopt, true});
     }
     return false;
@@ -175,10 +175,10 @@ bool release_behind_gate(LeaseTuple &lease, const Release &release) {
 
 void warn_not_released(LeaseTuple &lease, const Claim &claim, Usec now) {
     const ClaimStatus status = claim_status(lease, claim, now);
-    ereport(WARNING,
-            (errmsg("lease \"%s\" is %s", pnstrdup(lease.name.data(), lease.name.size()),
-                    condition_for(status)),
-             errdetail_internal("%s", reason_for(status, lease.row_or_null(), claim, now))));
+    ereport(WARNING, (errmsg("lease \"%s\" is %s", pnstrdup(lease.name.data(), lease.name.size()),
+                             claim_status_phrase(status)),
+                      errdetail_internal(
+                          "%s", claim_status_detail(status, lease.row_or_null(), claim, now))));
 }
 
 void warn_not_handed_over(std::string_view name, const char *reason) {
@@ -196,18 +196,18 @@ std::optional<bool> release_once(Table &table, std::string_view name, const Rele
     const bool allowed = may_release(lease, release, now);
     if (!allowed && release.has_claim())
         warn_not_released(lease, *release.claim, now);
-    const char *obstacle = allowed && release.is_hand_over()
-                               ? obstacle_to_hand_over(lease, release.successor, now)
-                               : nullptr;
-    if (obstacle != nullptr)
-        warn_not_handed_over(name, obstacle);
-    const bool wanted = allowed && obstacle == nullptr;
-    const bool done = wanted && release_behind_gate(lease, release);
-    release_tuple(lease);
+    const char *refusal = allowed && release.is_hand_over()
+                              ? hand_over_refusal(lease, release.successor, now)
+                              : nullptr;
+    if (refusal != nullptr)
+        warn_not_handed_over(name, refusal);
+    const bool wanted = allowed && refusal == nullptr;
+    const bool done = wanted && take_gate_and_release(lease, release);
+    unpin_tuple(lease);
     return done || !wanted ? std::optional<bool>(done) : std::nullopt;
 }
 
-bool release_any(Table &table, std::string_view name, const Release &release) {
+bool release_with_retry(Table &table, std::string_view name, const Release &release) {
     for (;;)
         if (const std::optional<bool> done = release_once(table, name, release))
             return *done;
@@ -217,7 +217,7 @@ bool release_any(Table &table, std::string_view name, const Release &release) {
 
 bool release_lease(Table &table, std::string_view name, const Claim &claim,
                    std::optional<Usec> keep) {
-    return release_any(table, name, {ReleaseKind::by_holder, &claim, keep, std::nullopt});
+    return release_with_retry(table, name, {ReleaseKind::by_holder, &claim, keep, std::nullopt});
 }
 
 std::optional<bool> release_unless_locked(Table &table, std::string_view name, const Claim &claim,
@@ -227,23 +227,24 @@ std::optional<bool> release_unless_locked(Table &table, std::string_view name, c
 
 bool hand_over_lease(Table &table, std::string_view name, const Claim &claim,
                      std::optional<std::string_view> successor) {
-    while (!knows_grants_are_allowed(table))
-        if (const std::optional<Usec> end = end_of_recovery_period(table)) {
+    while (!recovery_is_known_over(table))
+        if (const std::optional<Usec> end = refresh_recovery_period(table)) {
             warn_not_handed_over(name,
                                  psprintf("After a crash, failover or restore, the server grants "
                                           "no leases until %s.",
                                           timestamptz_to_str(*end)));
             return false;
         }
-    return release_any(table, name, {ReleaseKind::to_next_owner, &claim, std::nullopt, successor});
+    return release_with_retry(table, name,
+                              {ReleaseKind::to_next_owner, &claim, std::nullopt, successor});
 }
 
 bool end_superseded_tenure(Table &table, std::string_view name, const Claim &claim, bool may_wait) {
-    if (!claim.token || knows_grants_are_allowed(table) || !find_end_of_recovery_period(table))
+    if (!claim.token || recovery_is_known_over(table) || !peek_recovery_period(table))
         return true;
     const Release release{ReleaseKind::as_superseded, nullptr, {}, {}, *claim.token, may_wait};
     const std::optional<bool> done =
-        may_wait ? release_any(table, name, release) : release_once(table, name, release);
+        may_wait ? release_with_retry(table, name, release) : release_once(table, name, release);
     if (done.value_or(false))
         ereport(LOG_SERVER_ONLY,
                 (errmsg("lease \"%s\" was released because the server has forgotten a later tenure",
@@ -256,11 +257,11 @@ bool end_superseded_tenure(Table &table, std::string_view name, const Claim &cla
 }
 
 bool break_lease(Table &table, std::string_view name) {
-    return release_any(table, name, {ReleaseKind::by_administrator});
+    return release_with_retry(table, name, {ReleaseKind::by_administrator});
 }
 
 bool reopen_lease(Table &table, std::string_view name) {
-    return release_any(table, name, {ReleaseKind::by_last_role});
+    return release_with_retry(table, name, {ReleaseKind::by_last_role});
 }
 
 } // namespace lease

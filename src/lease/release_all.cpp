@@ -15,12 +15,13 @@ Names leases_of(Table &table, const Claim &claim) {
     const TableScanDesc scan = server::begin_table_scan(table.heap, snapshot);
     int size = 16;
     Names found = {0, (std::string_view *)palloc(size * sizeof(std::string_view))};
-    for (HeapTuple seen = nullptr; (seen = heap_getnext(scan, ForwardScanDirection)) != nullptr;) {
+    for (HeapTuple tuple = nullptr;
+         (tuple = heap_getnext(scan, ForwardScanDirection)) != nullptr;) {
         CHECK_FOR_INTERRUPTS();
-        if (owner_and_expiry_from_tuple(table, seen).owner != claim.owner)
+        if (owner_and_expiry_from_tuple(table, tuple).owner != claim.owner)
             continue;
-        LeaseTuple lease{&table, {}, ((HeapScanDesc)scan)->rs_cbuf, *seen};
-        read_tuple(lease);
+        LeaseTuple lease{&table, {}, ((HeapScanDesc)scan)->rs_cbuf, *tuple};
+        deform_tuple(lease);
         if (claim_status(lease, claim, read_clock()) != ClaimStatus::holder)
             continue;
         if (found.count == size) {
@@ -28,7 +29,7 @@ Names leases_of(Table &table, const Claim &claim) {
             found.names =
                 (std::string_view *)repalloc(found.names, size * sizeof(std::string_view));
         }
-        const std::string_view name = name_from_tuple(table, seen);
+        const std::string_view name = name_from_tuple(table, tuple);
         found.names[found.count++] = {pnstrdup(name.data(), name.size()), name.size()};
     }
     table_endscan(scan);
@@ -41,14 +42,14 @@ Names leases_of(Table &table, const Claim &claim) {
 Names release_all(Table &table, std::string_view owner) {
     const Claim claim{owner, std::nullopt};
     const Names found = sort_names(leases_of(table, claim)).names;
-    require_room_for_gates(found.count);
+    check_gate_count(found.count);
     // The caller is often not the holder, who would renew a tenure that a crash brings back.
     if (found.count > 0)
         require_durable_commit();
     Names released = {0, found.names};
-    for_each_name(found, [&](int place) {
-        if (release_lease(table, found.names[place], claim, std::nullopt))
-            released.names[released.count++] = found.names[place];
+    for_each_name(found, [&](int index) {
+        if (release_lease(table, found.names[index], claim, std::nullopt))
+            released.names[released.count++] = found.names[index];
         return true;
     });
     return released;

@@ -10,7 +10,7 @@ namespace lease {
 
 // Releases the leases that the owner holds, in the order of their names, and returns these names.
 // Leaves out leases that were granted to a role whose privileges the caller does not have. Errors:
-// 53200 for more than most_gates() leases; 55P03, 40P01, 57014 while it waits.
+// 53200 for more than max_gates() leases; 55P03, 40P01, 57014 while it waits.
 Names release_all(Table &table, std::string_view owner);
 
 } // namespace lease

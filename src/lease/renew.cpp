@@ -12,7 +12,7 @@
 namespace lease {
 
 bool renew_lease(Table &table, const Request &request) {
-    prepare_asynchronous_tenures(table);
+    try_cache_recovery_state(table);
     const bool held = change_as_holder(
         table, request.name, request.claim, any_row,
         [&](LeaseTuple &lease, Usec now) { return extend_tenure(lease, request, now); });
@@ -22,23 +22,23 @@ bool renew_lease(Table &table, const Request &request) {
 }
 
 std::optional<bool> renew_unless_locked(Table &table, const Request &request) {
-    prepare_asynchronous_tenures(table);
+    try_cache_recovery_state(table);
     for (;;) {
         CHECK_FOR_INTERRUPTS();
         LeaseTuple lease = find_tuple(table, request.name);
         if (claim_status(lease, request.claim, read_clock()) != ClaimStatus::holder) {
-            release_tuple(lease);
+            unpin_tuple(lease);
             if (!end_superseded_tenure(table, request.name, request.claim, false))
                 return std::nullopt;
             return false;
         }
-        const RowStatus status = prepare_change(lease, Step::renewal);
+        const RowStatus status = prepare_change(lease, ChangeKind::renewal);
         const Usec now = read_clock();
         if (status == RowStatus::ready &&
             claim_status(lease, request.claim, now) == ClaimStatus::holder &&
             extend_tenure(lease, request, now))
             return true;
-        release_tuple(lease);
+        unpin_tuple(lease);
         if (status == RowStatus::locked)
             return std::nullopt;
     }
@@ -47,36 +47,36 @@ std::optional<bool> renew_unless_locked(Table &table, const Request &request) {
 bool extend_tenure(LeaseTuple &lease, const Request &request, Usec now) {
     const Usec ttl = request.ttl;
     const Usec expiry = expiry_after(now, ttl);
-    choose_commit(*lease.table, &lease.row, ttl, now);
+    choose_commit_level(*lease.table, &lease.row, ttl, now);
     if (expiry < *lease.row.expiry) { // sessions that wait for the expiry must wake earlier
         wake_at_commit(gate_tag(lease.name));
         if (lease.row.session_pid)
             wake_keeper_at_commit(keeper_tag(RelationGetRelid(lease.table->heap)));
     }
-    Row next = renewed(lease.row, ttl, expiry, now);
+    Row next = row_after_renewal(lease.row, ttl, expiry, now);
     if (was_chosen_for(request, next.token)) {
         next.min_margin.reset(); // accepting a hand-over is not a late renewal
         wake_watchers_at_commit(gate_tag(lease.name));
     }
     // Otherwise the keeper would release the lease soon after this call has told the owner that it
     // holds the lease.
-    if (next.session_pid && !session_lives(next))
-        next = detached(next);
+    if (next.session_pid && !session_is_alive(next))
+        next = row_after_detach(next);
     if (!change_row(lease, next))
         return false;
     end_asynchronous_write();
     return true;
 }
 
-Row renewed(const Row &row, Usec ttl, Usec expiry, Usec now) {
-    Row next = extended(row, ttl, expiry, now);
+Row row_after_renewal(const Row &row, Usec ttl, Usec expiry, Usec now) {
+    Row next = row_after_extension(row, ttl, expiry, now);
     if (row.granted_to)
-        next.granted_to = present_name(*row.granted_to);
+        next.granted_to = latest_role_name(*row.granted_to);
     return next;
 }
 
 Usec expiry_after(Usec now, Usec ttl) {
-    const std::optional<Usec> expiry = instant_after(now, ttl);
+    const std::optional<Usec> expiry = timestamp_after(now, ttl);
     if (!expiry)
         ereport(ERROR, (errcode(ERRCODE_DATETIME_FIELD_OVERFLOW), errmsg("expiry is out of range"),
                         errdetail("The lease would expire after the last possible timestamp.")));

@@ -21,7 +21,7 @@ bool extend_tenure(LeaseTuple &lease, const Request &request, Usec now);
 
 // Returns the row after a renewal. Updates the name of the role if the role was renamed, because
 // sessions that start later know only the new name.
-Row renewed(const Row &row, Usec ttl, Usec expiry, Usec now);
+Row row_after_renewal(const Row &row, Usec ttl, Usec expiry, Usec now);
 
 // Returns the end of a tenure that is granted or renewed at `now`. Errors: 22008 if no timestamp
 // can represent it.

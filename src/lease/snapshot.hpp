@@ -10,7 +10,7 @@ namespace lease {
 
 // Notes a grant by this transaction. Call this while the gate is held, before the new row is
 // written. `lease` has the last tenure.
-void note_own_grant(const LeaseTuple &lease, std::int64_t token);
+void record_own_grant(const LeaseTuple &lease, std::int64_t token);
 
 // Warns after a noted grant if the transaction goes on without seeing all that the last holder
 // wrote.

@@ -11,7 +11,7 @@ namespace lease {
 
 // Draws the next token of a lease. `row` is null if the lease has no row. The caller holds the gate
 // of the lease, and has checked has_next_token().
-std::int64_t draw_token(const Table &table, const Row *row);
+std::int64_t generate_token(const Table &table, const Row *row);
 
 // Advances the sequence to the clock, as CREATE EXTENSION does. So tokens that the server has
 // forgotten are not issued again. The caller holds the lock of the sequence.

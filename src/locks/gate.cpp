@@ -53,21 +53,22 @@ Digest digest_of(std::string_view name) {
 // One call needs the tags of a name several times, and its release usually follows soon.
 using Digests = NameCache<Digest, 256>;
 Digests digests;
-const Digests::Entry *last_used;
+const Digests::Entry *last_lookup;
 
 void add_lease_to_context(void *tag) {
     const auto *awaited = (const LOCKTAG *)tag;
-    if (last_used != nullptr && lease_lock_of(*awaited) != LeaseLock::none &&
-        awaited->locktag_field2 == last_used->value.high &&
-        awaited->locktag_field3 == last_used->value.low)
-        errcontext("while waiting for lease \"%s\"", pnstrdup(last_used->bytes, last_used->length));
+    if (last_lookup != nullptr && lease_lock_of(*awaited) != LeaseLock::none &&
+        awaited->locktag_field2 == last_lookup->value.high &&
+        awaited->locktag_field3 == last_lookup->value.low)
+        errcontext("while waiting for lease \"%s\"",
+                   pnstrdup(last_lookup->bytes, last_lookup->length));
 }
 
 } // namespace
 
 LOCKTAG gate_tag(std::string_view name) {
     Digests::Entry &entry = digests.entry_for(name);
-    last_used = &entry;
+    last_lookup = &entry;
     if (entry.is_for(name))
         return tag_of(entry.value.high, entry.value.low, lock_kind_gate);
     const Digest digest = digest_of(name);
@@ -125,18 +126,18 @@ bool is_same_lease(const LOCKTAG &one, const LOCKTAG &other) {
 
 // The lock table can grow into spare shared memory. With the default settings of PostgreSQL 15, it
 // is made for 7,808 locks, and is full at about 12,700.
-int most_gates() {
-    constexpr int64 with_spare_memory = 10000;
+int max_gates() {
+    constexpr int64 spare_memory_cap = 10000;
     const int64 size = (int64)max_locks_per_xact * (MaxBackends + max_prepared_xacts);
-    const int64 grown = Min(size + size / 3, with_spare_memory);
+    const int64 grown = Min(size + size / 3, spare_memory_cap);
     return (int)Min(Max(size, grown), PG_INT32_MAX);
 }
 
-void require_room_for_gates(int count) {
-    if (count > most_gates())
+void check_gate_count(int count) {
+    if (count > max_gates())
         ereport(ERROR,
                 (errcode(ERRCODE_OUT_OF_MEMORY),
-                 errmsg("too many leases for one call (maximum is %d)", most_gates()),
+                 errmsg("too many leases for one call (maximum is %d)", max_gates()),
                  errdetail("Each lease that a transaction acquires or releases needs a lock until "
                            "the transaction ends."),
                  errhint("Acquire or release the leases in several transactions, or increase "
@@ -145,9 +146,9 @@ void require_room_for_gates(int count) {
 
 bool try_lock(const LOCKTAG &tag, LOCKMODE mode) {
     LockAcquireResult result = LOCKACQUIRE_NOT_AVAIL;
-    as_transaction([&] {
+    with_transaction_owner([&] {
         result = LockAcquire(&tag, mode, false, true);
-        if (server::try_fails_behind_waiters && result == LOCKACQUIRE_NOT_AVAIL &&
+        if (server::nowait_fails_behind_waiters && result == LOCKACQUIRE_NOT_AVAIL &&
             server::holds_lock(tag, gate_shared) && !is_held_by_transaction(tag, mode))
             result = LockAcquire(&tag, mode, false, false);
     });
@@ -157,12 +158,12 @@ bool try_lock(const LOCKTAG &tag, LOCKMODE mode) {
 void take_lock(const LOCKTAG &tag, LOCKMODE mode) {
     ErrorContextCallback context = {error_context_stack, add_lease_to_context, (void *)&tag};
     error_context_stack = &context;
-    as_transaction([&] { LockAcquire(&tag, mode, false, false); });
+    with_transaction_owner([&] { LockAcquire(&tag, mode, false, false); });
     error_context_stack = context.previous;
 }
 
 void release_lock(const LOCKTAG &tag, LOCKMODE mode) {
-    as_transaction([&] { LockRelease(&tag, mode, false); });
+    with_transaction_owner([&] { LockRelease(&tag, mode, false); });
 }
 
 bool is_held_by_transaction(const LOCKTAG &tag, LOCKMODE mode) {

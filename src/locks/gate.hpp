@@ -45,10 +45,10 @@ constexpr LOCKMODE attach_exclusive = ExclusiveLock;
 
 // Returns how many gates one call may take. A full lock table would make queries of all sessions
 // fail.
-int most_gates();
+int max_gates();
 
 // Raises error 53200 for more gates than that.
-void require_room_for_gates(int count);
+void check_gate_count(int count);
 
 // Takes the lock unless another session holds it in a conflicting mode. Never waits.
 bool try_lock(const LOCKTAG &tag, LOCKMODE mode);

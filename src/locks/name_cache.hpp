@@ -14,14 +14,14 @@ template <typename Value, uint32 size> struct NameCache {
     struct Entry {
         Value value;
         uint8 length; // 0: empty
-        char bytes[longest_name];
+        char bytes[max_name_length];
 
         std::string_view name() const { return {bytes, length}; }
         bool is_for(std::string_view other) const { return length > 0 && name() == other; }
 
         // Leaves out a name that is too long, as one that was inserted manually can be.
         void set(std::string_view other, const Value &new_value) {
-            if (other.size() > longest_name)
+            if (other.size() > max_name_length)
                 return;
             value = new_value;
             length = (uint8)other.size();

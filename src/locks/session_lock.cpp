@@ -17,15 +17,15 @@ void identify_session() {
         session_start++;
 }
 
-Row attached_here(const Row &row) {
-    return attached(row, MyProcPid, session_start);
+Row row_attached_here(const Row &row) {
+    return row_after_attach(row, MyProcPid, session_start);
 }
 
 bool is_attached_here(const Row &row) {
     return row.session_pid == MyProcPid && session_start != 0 && row.session_start == session_start;
 }
 
-bool session_lives(const Row &row) {
+bool session_is_alive(const Row &row) {
     if (is_attached_here(row)) // DISCARD ALL may have released the lock
         return server::holds_lock(own_session_tag(), ExclusiveLock);
     return is_held_by_session(session_tag(*row.session_pid, row.session_start.value_or(0)));

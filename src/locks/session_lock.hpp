@@ -12,13 +12,13 @@ namespace lease {
 void identify_session();
 
 // Returns the next row, attached to this session.
-Row attached_here(const Row &row);
+Row row_attached_here(const Row &row);
 
 // Returns true if the row is attached to this session.
 bool is_attached_here(const Row &row);
 
 // Returns true if the session exists to which the row is attached.
-bool session_lives(const Row &row);
+bool session_is_alive(const Row &row);
 
 // The lock of this session. hold_session_lock() takes it until the session ends.
 LOCKTAG own_session_tag();

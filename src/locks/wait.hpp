@@ -25,7 +25,7 @@ struct WaitLimit {
     bool lock_timeout = false;    // the session's lock_timeout also ends the wait, with error 55P03
     // The session waits for its turn or for a change, which may take hours. log_lock_waits does not
     // report such a wait, and the session exits if its client disconnects.
-    bool expected = false;
+    bool is_routine = false;
 };
 
 // These functions return false if the deadline has ended the wait. Errors: 55P03 after

@@ -22,9 +22,9 @@ struct Sleeper {
 WakeUp *wake_ups;
 Sleeper *sleepers;
 
-// Calls `use` with each process that holds the lock. A keeper is not found in the microseconds
+// Calls `visit` with each process that holds the lock. A keeper is not found in the microseconds
 // between two of its transactions, so this looks for it several times.
-template <typename Use> void for_each_holder(const WakeUp &wake_up, Use use) {
+template <typename Visit> void for_each_holder(const WakeUp &wake_up, Visit visit) {
     int count = 0;
     VirtualTransactionId *holders = GetLockConflicts(&wake_up.tag, ExclusiveLock, &count);
     for (int tries = wake_up.held_by_keeper ? 20 : 0; count == 0 && tries > 0; tries--) {
@@ -34,7 +34,7 @@ template <typename Use> void for_each_holder(const WakeUp &wake_up, Use use) {
     }
     for (int i = 0; i < count; i++)
         if (PGPROC *process = server::process_of(holders[i]))
-            use(process);
+            visit(process);
     pfree(holders);
 }
 
@@ -121,7 +121,7 @@ void wake_keeper_now(const LOCKTAG &tag) {
     for_each_holder({nullptr, tag, true}, [](PGPROC *process) { SetLatch(&process->procLatch); });
 }
 
-bool has_queue(const LOCKTAG &gate) {
+bool has_waiters(const LOCKTAG &gate) {
     return is_held_by_transaction(queue_tag(gate), ExclusiveLock);
 }
 

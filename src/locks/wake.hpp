@@ -25,7 +25,7 @@ void wake_keeper_at_commit(const LOCKTAG &tag);
 void wake_keeper_now(const LOCKTAG &tag);
 
 // Returns true if another session waits in the queue of the lease.
-bool has_queue(const LOCKTAG &gate);
+bool has_waiters(const LOCKTAG &gate);
 
 } // namespace lease
 

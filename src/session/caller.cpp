@@ -15,7 +15,7 @@ uint32 hash_of(Oid function) {
 }
 
 // Returns the function with this name and these arguments in the schema of the called function.
-Oid function_beside(Oid called, const char *name, std::initializer_list<Oid> arguments) {
+Oid sibling_function(Oid called, const char *name, std::initializer_list<Oid> arguments) {
     return GetSysCacheOid3(
         PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(name),
         PointerGetDatum(buildoidvector(arguments.begin(), (int)arguments.size())),
@@ -24,9 +24,9 @@ Oid function_beside(Oid called, const char *name, std::initializer_list<Oid> arg
 
 // Returns true if the statement calls a function other than lease_fence() and lease_token() that is
 // not built in. Plans list the hashes of such functions.
-bool calls_others(const PlannedStmt *statement, Oid fence) {
+bool calls_other_functions(const PlannedStmt *statement, Oid fence) {
     const uint32 own[] = {hash_of(fence),
-                          hash_of(function_beside(fence, "lease_token", {TEXTOID, TEXTOID}))};
+                          hash_of(sibling_function(fence, "lease_token", {TEXTOID, TEXTOID}))};
     const ListCell *cell = nullptr;
     foreach (cell, statement->invalItems) {
         const auto *item = (const PlanInvalItem *)lfirst(cell);
@@ -36,8 +36,8 @@ bool calls_others(const PlannedStmt *statement, Oid fence) {
     return false;
 }
 
-void require_right_to_call(Oid called, const char *name, std::initializer_list<Oid> arguments) {
-    const Oid function = function_beside(called, name, arguments);
+void require_execute(Oid called, const char *name, std::initializer_list<Oid> arguments) {
+    const Oid function = sibling_function(called, name, arguments);
     if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(function),
                                           CStringGetTextDatum("EXECUTE"))))
         aclcheck_error(ACLCHECK_NO_PRIV,
@@ -48,44 +48,44 @@ void require_right_to_call(Oid called, const char *name, std::initializer_list<O
 
 } // namespace
 
-bool is_statement_of_its_own() {
+bool is_autocommit_statement() {
     // SPI is connected if a function runs the statement.
     return !IsTransactionBlock() && !(MyXactFlags & XACT_FLAGS_PIPELINING) &&
            SPI_unregister_relation("") == SPI_ERROR_UNCONNECTED;
 }
 
-bool is_query_of_its_own(Oid fence) {
+bool is_autocommit_read_only_query(Oid fence) {
     const Portal portal = ActivePortal;
     // The portal has no columns yet while the executor starts, which calls functions to prune
     // partitions.
-    if (!is_statement_of_its_own() || portal == nullptr || portal->strategy != PORTAL_ONE_SELECT ||
+    if (!is_autocommit_statement() || portal == nullptr || portal->strategy != PORTAL_ONE_SELECT ||
         portal->tupDesc == nullptr)
         return false;
     // A second column could call a built-in function that writes.
     return portal->tupDesc->natts == 1 &&
-           !calls_others((const PlannedStmt *)linitial(portal->stmts), fence);
+           !calls_other_functions((const PlannedStmt *)linitial(portal->stmts), fence);
 }
 
-void require_right_to_try(Oid called) {
-    require_right_to_call(called, "lease_try", {TEXTOID, TEXTOID, INTERVALOID});
+void require_execute_on_try(Oid called) {
+    require_execute(called, "lease_try", {TEXTOID, TEXTOID, INTERVALOID});
 }
 
-void require_right_to_renew(Oid called) {
-    require_right_to_call(called, "lease_renew", {TEXTOID, TEXTOID, INTERVALOID, INT8OID});
+void require_execute_on_renew(Oid called) {
+    require_execute(called, "lease_renew", {TEXTOID, TEXTOID, INTERVALOID, INT8OID});
 }
 
-void require_right_to_release(Oid called) {
-    static Oid original = InvalidOid; // saves the lookup for lease_release() itself
-    if (called == original)
+void require_execute_on_release(Oid called) {
+    static Oid release_oid = InvalidOid; // saves the lookup for lease_release() itself
+    if (called == release_oid)
         return;
     const std::initializer_list<Oid> arguments = {TEXTOID, TEXTOID, INTERVALOID, INT8OID};
-    original = function_beside(called, "lease_release", arguments);
-    if (OidIsValid(original) && called != original)
-        require_right_to_call(called, "lease_release", arguments);
+    release_oid = sibling_function(called, "lease_release", arguments);
+    if (OidIsValid(release_oid) && called != release_oid)
+        require_execute(called, "lease_release", arguments);
 }
 
-void require_right_to_purge(Oid called) {
-    require_right_to_call(called, "lease_purge_batches", {INTERVALOID, INT8OID});
+void require_execute_on_purge(Oid called) {
+    require_execute(called, "lease_purge_batches", {INTERVALOID, INT8OID});
 }
 
 } // namespace lease

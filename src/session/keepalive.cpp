@@ -19,19 +19,19 @@ namespace {
 
 constexpr int probes = 3;
 // A limit is the number of seconds for which the client's machine may be unresponsive.
-constexpr int shortest_limit = 1 + probes;
-constexpr int longest_limit = 3600;
-constexpr int no_limit = PG_INT32_MAX;
+constexpr int min_timeout = 1 + probes;
+constexpr int max_timeout = 3600;
+constexpr int no_timeout = PG_INT32_MAX;
 
-struct Attached {
-    int leases = 0; // includes those that the keeper or another session has ended
-    int change = 0; // added to `leases` if the open transaction commits
-    int limit = no_limit;
+struct AttachedLeases {
+    int leases = 0;        // includes those that the keeper or another session has ended
+    int pending_delta = 0; // added to `leases` if the open transaction commits
+    int timeout = no_timeout;
     LOCKTAG session = {};
 };
 
-Attached attached;
-volatile sig_atomic_t limit_in_force = no_limit;
+AttachedLeases attached;
+volatile sig_atomic_t active_timeout = no_timeout;
 TimeoutId timer = MAX_TIMEOUTS; // until it is registered
 
 #ifdef __linux__
@@ -46,10 +46,10 @@ tcp_info connection_state() {
 // Closes the connection if sent data has gone unacknowledged for the limit. Linux sends no
 // keepalives in that state, and would retransmit for 15 minutes. TCP_USER_TIMEOUT is no
 // alternative, because it also disconnects a client that reads slowly. Runs as a signal handler.
-void end_silent_connection() {
+void close_if_unacknowledged() {
     const tcp_info info = connection_state();
     if (tcp_keepalives_idle == 0 && tcp_user_timeout == 0 && info.tcpi_retransmits > 1 &&
-        info.tcpi_last_ack_recv / 1000 >= (uint32)limit_in_force)
+        info.tcpi_last_ack_recv / 1000 >= (uint32)active_timeout)
         shutdown(client_socket(), SHUT_RDWR);
 }
 
@@ -67,24 +67,26 @@ bool is_known_alive() {
 
 #else
 
-void end_silent_connection() {}
+void close_if_unacknowledged() {}
 
 #endif
 
-void lower(int setting, int value, int (*get)(struct Port *), int (*set)(int, struct Port *)) {
+void lower_if_default(int setting, int value, int (*get)(struct Port *),
+                      int (*set)(int, struct Port *)) {
     if (setting == 0 && value < get(MyProcPort))
         set(value, MyProcPort);
 }
 
-void lower_keepalives(int limit) {
-    const int interval = Max(1, limit / (2 * probes));
-    lower(tcp_keepalives_idle, limit - probes * interval, pq_getkeepalivesidle,
-          pq_setkeepalivesidle);
-    lower(tcp_keepalives_interval, interval, pq_getkeepalivesinterval, pq_setkeepalivesinterval);
-    lower(tcp_keepalives_count, probes, pq_getkeepalivescount, pq_setkeepalivescount);
+void lower_keepalives(int timeout) {
+    const int interval = Max(1, timeout / (2 * probes));
+    lower_if_default(tcp_keepalives_idle, timeout - probes * interval, pq_getkeepalivesidle,
+                     pq_setkeepalivesidle);
+    lower_if_default(tcp_keepalives_interval, interval, pq_getkeepalivesinterval,
+                     pq_setkeepalivesinterval);
+    lower_if_default(tcp_keepalives_count, probes, pq_getkeepalivescount, pq_setkeepalivescount);
 }
 
-void give_keepalives_back() {
+void restore_keepalives() {
     pq_setkeepalivesidle(tcp_keepalives_idle, MyProcPort);
     pq_setkeepalivesinterval(tcp_keepalives_interval, MyProcPort);
     pq_setkeepalivescount(tcp_keepalives_count, MyProcPort);
@@ -92,17 +94,17 @@ void give_keepalives_back() {
 
 // Sets the keepalives and the timer for this limit. That is needed even if the limit is unchanged,
 // because RESET restores the keepalives, and an error stops the timer.
-void enforce(int limit) {
-    if (limit != limit_in_force) {
-        give_keepalives_back();
+void apply_timeout(int timeout) {
+    if (timeout != active_timeout) {
+        restore_keepalives();
         disable_timeout(timer, false);
-        limit_in_force = limit;
+        active_timeout = timeout;
     }
-    if (limit == no_limit)
+    if (timeout == no_timeout)
         return;
-    lower_keepalives(limit);
+    lower_keepalives(timeout);
     if (!get_timeout_active(timer)) {
-        const int period = limit * 250; // milliseconds
+        const int period = timeout * 250; // milliseconds
         enable_timeout_every(timer, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), period),
                              period);
     }
@@ -110,13 +112,13 @@ void enforce(int limit) {
 
 void on_transaction_end(XactEvent event, void *) {
     if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE)
-        attached.leases += attached.change;
+        attached.leases += attached.pending_delta;
     else if (event != XACT_EVENT_ABORT)
         return;
-    attached.change = 0;
+    attached.pending_delta = 0;
     if (attached.leases <= 0 || !server::holds_lock(attached.session, ExclusiveLock))
         attached = {};
-    enforce(attached.limit);
+    apply_timeout(attached.timeout);
 }
 
 // Returns false for a Unix socket, and for a process without a client.
@@ -124,16 +126,16 @@ bool has_tcp_client() {
     return pq_getkeepalivesidle(MyProcPort) > 0;
 }
 
-// Must precede the first enforce() of the process.
+// Must precede the first apply_timeout() of the process.
 void register_callbacks() {
     if (timer != MAX_TIMEOUTS)
         return;
-    timer = RegisterTimeout(USER_TIMEOUT, end_silent_connection);
+    timer = RegisterTimeout(USER_TIMEOUT, close_if_unacknowledged);
     RegisterXactCallback(on_transaction_end, nullptr);
 }
 
-int limit_for(Usec ttl) {
-    return (int)Min(Max(ttl / 1000000, shortest_limit), longest_limit);
+int timeout_for(Usec ttl) {
+    return (int)Min(Max(ttl / 1000000, min_timeout), max_timeout);
 }
 
 } // namespace
@@ -143,45 +145,45 @@ int client_socket() {
     return *(const pgsocket *)MyProcPort;
 }
 
-void limit_silence(Usec ttl) {
+void set_client_timeout(Usec ttl) {
     if (!has_tcp_client())
         return;
     register_callbacks();
-    enforce(Min(limit_for(ttl), limit_in_force));
+    apply_timeout(Min(timeout_for(ttl), active_timeout));
 }
 
-void limit_silence_while_attached(Usec ttl, const LOCKTAG &session) {
+void set_client_timeout_while_attached(Usec ttl, const LOCKTAG &session) {
     if (!has_tcp_client())
         return;
-    attached.change++;
-    attached.limit = Min(limit_for(ttl), attached.limit);
+    attached.pending_delta++;
+    attached.timeout = Min(timeout_for(ttl), attached.timeout);
     attached.session = session;
-    limit_silence(ttl);
+    set_client_timeout(ttl);
 }
 
 // Detaching in a subtransaction does not count, because a rollback would attach the lease again.
-void note_detached() {
-    if (attached.limit != no_limit && GetCurrentTransactionNestLevel() == 1)
-        attached.change--;
+void count_detached_lease() {
+    if (attached.timeout != no_timeout && GetCurrentTransactionNestLevel() == 1)
+        attached.pending_delta--;
 }
 
-bool client_answers() {
+bool client_is_reachable() {
 #ifdef __linux__
-    constexpr Usec time_to_answer = 2000000;
+    constexpr Usec probe_timeout = 2000000;
     if (!has_tcp_client() || is_known_alive())
         return true;
     register_callbacks();
     // These values make the kernel send a keepalive immediately, and then one per second.
     pq_setkeepalivesidle(1, MyProcPort);
     pq_setkeepalivesinterval(1, MyProcPort);
-    const Usec end = GetCurrentTimestamp() + time_to_answer;
+    const Usec end = GetCurrentTimestamp() + probe_timeout;
     while (!is_known_alive()) {
         if (GetCurrentTimestamp() >= end)
             return false;
         pg_usleep(500);
     }
-    give_keepalives_back();
-    enforce(limit_in_force);
+    restore_keepalives();
+    apply_timeout(active_timeout);
 #endif
     return true;
 }

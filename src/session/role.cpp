@@ -8,13 +8,13 @@ namespace {
 
 // The last current user. With many sessions, a lookup in the system cache takes longer than reading
 // the row of the lease.
-struct KnownRole {
+struct CachedUser {
     Oid role;
     NameData name;
     bool stale; // a role was altered after or during the lookup
 };
 
-KnownRole known;
+CachedUser cached_user;
 
 // The role that had a name when this process last saw the name. ALTER ROLE .. RENAME does not
 // change the names in the rows.
@@ -24,46 +24,47 @@ struct SeenRole {
 };
 
 // A power of two. Names with the same hash replace each other.
-constexpr uint32 seen_count = 64;
+constexpr uint32 seen_size = 64;
 
-SeenRole seen[seen_count];
+SeenRole seen[seen_size];
 
 SeenRole &entry_for(std::string_view name) {
-    return seen[hash_bytes((const unsigned char *)name.data(), (int)name.size()) % seen_count];
+    return seen[hash_bytes((const unsigned char *)name.data(), (int)name.size()) % seen_size];
 }
 
 // Returns the role that had this name before it was renamed. Returns InvalidOid if the role was
 // dropped or is unknown.
-Oid role_once_named(std::string_view name) {
+Oid role_formerly_named(std::string_view name) {
     const SeenRole &entry = entry_for(name);
-    const char *login = GetConfigOption("session_authorization", true, false); // keeps the old name
+    const char *session_user =
+        GetConfigOption("session_authorization", true, false); // keeps the old name
     Oid role = InvalidOid;
     if (name == NameStr(entry.name))
         role = entry.role;
-    else if (login != nullptr && name == login)
+    else if (session_user != nullptr && name == session_user)
         role = GetSessionUserId();
     return SearchSysCacheExists1(AUTHOID, ObjectIdGetDatum(role)) ? role : InvalidOid;
 }
 
 void on_role_change(Datum, server::CacheId, uint32) {
-    known.stale = true;
+    cached_user.stale = true;
 }
 
 // Returns the name of the current user, valid until the next call. Returns nothing if the role was
 // dropped.
-std::optional<std::string_view> known_name() {
+std::optional<std::string_view> cached_user_name() {
     const Oid user = GetUserId();
-    if (known.stale || known.role != user) {
-        known.stale = false;
-        known.role = InvalidOid; // stays if the lookup fails
+    if (cached_user.stale || cached_user.role != user) {
+        cached_user.stale = false;
+        cached_user.role = InvalidOid; // stays if the lookup fails
         const char *name = GetUserNameFromId(user, true);
         if (name == nullptr)
             return std::nullopt;
-        namestrcpy(&known.name, name);
-        entry_for(name) = {user, known.name};
-        known.role = user;
+        namestrcpy(&cached_user.name, name);
+        entry_for(name) = {user, cached_user.name};
+        cached_user.role = user;
     }
-    return NameStr(known.name);
+    return NameStr(cached_user.name);
 }
 
 } // namespace
@@ -73,7 +74,7 @@ void register_role_callback() {
 }
 
 std::string_view current_role() {
-    const std::optional<std::string_view> name = known_name();
+    const std::optional<std::string_view> name = cached_user_name();
     if (!name)
         return GetUserNameFromId(GetUserId(), false); // raises the error
     return {pnstrdup(name->data(), name->size()), name->size()};
@@ -83,22 +84,22 @@ Oid role_named(std::string_view name) {
     const char *text = pnstrdup(name.data(), name.size());
     const Oid role = get_role_oid(text, true);
     if (!OidIsValid(role))
-        return role_once_named(name);
+        return role_formerly_named(name);
     SeenRole &entry = entry_for(name);
     entry.role = role;
     namestrcpy(&entry.name, text);
     return role;
 }
 
-std::string_view present_name(std::string_view role) {
-    if (role == known_name())
+std::string_view latest_role_name(std::string_view role) {
+    if (role == cached_user_name())
         return role;
     const char *name = GetUserNameFromId(role_named(role), true);
     return name != nullptr ? name : role;
 }
 
 bool has_privileges_of(std::string_view role) {
-    if (role == known_name())
+    if (role == cached_user_name())
         return true;
     const Oid other = role_named(role);
     return OidIsValid(other) ? has_privs_of_role(GetUserId(), other) : superuser();

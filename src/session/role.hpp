@@ -22,7 +22,7 @@ Oid role_named(std::string_view name);
 
 // Returns the present name of a role that a row names, or the same name if the role is unknown. A
 // new name is in the current memory context.
-std::string_view present_name(std::string_view role);
+std::string_view latest_role_name(std::string_view role);
 
 // Returns true if the current user has the privileges of the role. For a dropped role, returns true
 // for superusers.

@@ -39,31 +39,31 @@ bool fires_on_update(const Trigger &trigger) {
 
 } // namespace
 
-bool changes(Step step, int column) {
-    switch (step) {
-    case Step::renewal:
+bool changes_column(ChangeKind change_kind, int column) {
+    switch (change_kind) {
+    case ChangeKind::renewal:
         return is_changed_by_renewal(column);
-    case Step::release:
+    case ChangeKind::release:
         return is_changed_by_release(column);
-    case Step::grant:
+    case ChangeKind::grant:
         return column != col_name;
-    case Step::removal:
+    case ChangeKind::removal:
         break;
     }
     return true;
 }
 
-bool changes_key(Relation heap, Step step) {
+bool changes_key(Relation heap, ChangeKind change_kind) {
     Bitmapset *keys = RelationGetIndexAttrBitmap(heap, INDEX_ATTR_BITMAP_KEY);
     bool found = false;
     for (int column = 0; column < column_count && !found; column++)
-        found = changes(step, column) &&
+        found = changes_column(change_kind, column) &&
                 bms_is_member(column + 1 - FirstLowInvalidHeapAttributeNumber, keys);
     bms_free(keys);
     return found;
 }
 
-bool needs_statement(Relation heap) {
+bool needs_sql_update(Relation heap) {
     const TupleConstr *constraints = RelationGetDescr(heap)->constr;
     if (constraints != nullptr && constraints->has_generated_stored)
         return true;
@@ -77,7 +77,7 @@ bool needs_statement(Relation heap) {
         is_referenced = true;
     }
     // changes_key() must follow the loop, because it takes locks, and any lock can free `triggers`.
-    return is_referenced && changes_key(heap, Step::grant);
+    return is_referenced && changes_key(heap, ChangeKind::grant);
 }
 
 bool fires_on_insert(Relation heap) {

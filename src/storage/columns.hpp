@@ -25,12 +25,12 @@ enum Column : int { // zero-based: attribute number minus one
     column_count,
 };
 
-struct ColumnShape {
+struct ColumnDefinition {
     const char *name;
     Oid type;
 };
 
-constexpr ColumnShape column_shapes[column_count] = {
+constexpr ColumnDefinition column_definitions[column_count] = {
     {"name", TEXTOID},
     {"owner", TEXTOID},
     {"expiry", TIMESTAMPTZOID},

@@ -46,7 +46,7 @@ bool is_session_index(Relation heap, Relation index) {
 }
 
 // Returns true if a catalog of Citus has a row whose first column passes the comparison.
-bool citus_has(const char *catalog, RegProcedure comparison, Datum value) {
+bool citus_catalog_has_row(const char *catalog, RegProcedure comparison, Datum value) {
     const Oid id = get_relname_relid(catalog, PG_CATALOG_NAMESPACE);
     if (!OidIsValid(id))
         return false;
@@ -62,7 +62,7 @@ bool citus_has(const char *catalog, RegProcedure comparison, Datum value) {
 
 } // namespace
 
-void refuse_definition(const char *detail, const char *hint) {
+void report_bad_definition(const char *detail, const char *hint) {
     ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                     errmsg("table \"dist_lock\" has an unexpected definition"),
                     errdetail_internal("%s", detail), errhint("%s", hint)));
@@ -85,55 +85,59 @@ void check_version(Oid function) {
 void check_columns(Relation heap) {
     const FormData_pg_class *form = heap->rd_rel;
     if (form->relkind != RELKIND_RELATION || form->relam != HEAP_TABLE_AM_OID)
-        refuse_definition("The table is not a heap table.");
+        report_bad_definition("The table is not a heap table.");
     if (form->relpersistence != RELPERSISTENCE_PERMANENT)
-        refuse_definition("The table is unlogged, so a crash would remove current leases.");
+        report_bad_definition("The table is unlogged, so a crash would remove current leases.");
 
     const TupleDesc desc = RelationGetDescr(heap);
     for (int i = 0; i < column_count; i++) {
-        const ColumnShape &shape = column_shapes[i];
+        const ColumnDefinition &expected = column_definitions[i];
         const FormData_pg_attribute *column = i < desc->natts ? TupleDescAttr(desc, i) : nullptr;
-        if (column == nullptr || column->attisdropped || column->atttypid != shape.type ||
-            strcmp(NameStr(column->attname), shape.name) != 0)
-            refuse_definition(
-                psprintf("Column \"%s\" was renamed or dropped, or has another type.", shape.name));
+        if (column == nullptr || column->attisdropped || column->atttypid != expected.type ||
+            strcmp(NameStr(column->attname), expected.name) != 0)
+            report_bad_definition(psprintf(
+                "Column \"%s\" was renamed or dropped, or has another type.", expected.name));
     }
 }
 
 void check_citus(Relation heap) {
-    if (citus_has(citus_group_catalog, F_INT4NE, Int32GetDatum(0)))
+    if (citus_catalog_has_row(citus_group_catalog, F_INT4NE, Int32GetDatum(0)))
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                         errmsg("cannot use leases on a Citus worker"),
                         errhint("Connect to the coordinator, and call the function in a statement "
                                 "without distributed tables.")));
-    if (citus_has("pg_dist_partition", F_OIDEQ, ObjectIdGetDatum(RelationGetRelid(heap))))
-        refuse_definition("Citus manages the table.", "Drop the extension and create it again.");
+    if (citus_catalog_has_row("pg_dist_partition", F_OIDEQ,
+                              ObjectIdGetDatum(RelationGetRelid(heap))))
+        report_bad_definition("Citus manages the table.",
+                              "Drop the extension and create it again.");
 }
 
 void check_sequence(Oid sequence) {
     HeapTuple tuple = SearchSysCache1(SEQRELID, ObjectIdGetDatum(sequence));
     if (!HeapTupleIsValid(tuple))
-        refuse_definition("Relation \"dist_lock_token\" is not a sequence.");
+        report_bad_definition("Relation \"dist_lock_token\" is not a sequence.");
     const auto *form = (const FormData_pg_sequence *)GETSTRUCT(tuple);
-    const bool rises = form->seqincrement == 1 && form->seqcache == 1 && !form->seqcycle;
+    const bool is_monotonic = form->seqincrement == 1 && form->seqcache == 1 && !form->seqcycle;
     ReleaseSysCache(tuple);
-    if (!rises)
-        refuse_definition(
+    if (!is_monotonic)
+        report_bad_definition(
             "The INCREMENT, CACHE or CYCLE option of sequence \"dist_lock_token\" was changed.");
     if (get_rel_persistence(sequence) != RELPERSISTENCE_PERMANENT)
-        refuse_definition("Sequence \"dist_lock_token\" is unlogged, so a crash would reset it.");
+        report_bad_definition(
+            "Sequence \"dist_lock_token\" is unlogged, so a crash would reset it.");
 }
 
-void check_registers(Oid grace, Oid recovery) {
+void check_recovery_sequences(Oid grace, Oid recovery) {
     if (OidIsValid(grace) != OidIsValid(recovery))
-        refuse_definition("One of the sequences \"dist_lock_grace\" and \"dist_lock_recovery\" "
-                          "does not exist.");
+        report_bad_definition("One of the sequences \"dist_lock_grace\" and \"dist_lock_recovery\" "
+                              "does not exist.");
     if (!OidIsValid(grace))
         return;
     if (get_rel_persistence(grace) != RELPERSISTENCE_PERMANENT)
-        refuse_definition("Sequence \"dist_lock_grace\" is unlogged, so a crash would reset it.");
+        report_bad_definition(
+            "Sequence \"dist_lock_grace\" is unlogged, so a crash would reset it.");
     if (get_rel_persistence(recovery) != RELPERSISTENCE_UNLOGGED)
-        refuse_definition(
+        report_bad_definition(
             "Sequence \"dist_lock_recovery\" is logged, so a recovery would not reset it.");
 }
 

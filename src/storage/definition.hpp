@@ -8,8 +8,8 @@
 namespace lease {
 
 // Reports that dist_lock has an unexpected definition. `detail` and `hint` are sentences.
-[[noreturn]] void refuse_definition(const char *detail,
-                                    const char *hint = "Undo the change that caused this.");
+[[noreturn]] void report_bad_definition(const char *detail,
+                                        const char *hint = "Undo the change that caused this.");
 
 // Checks the version of the extension that `function` belongs to. It can differ from that of the
 // library, because packages are upgraded before databases, and sessions keep the library that they
@@ -31,7 +31,7 @@ constexpr const char *citus_group_catalog = "pg_dist_local_group";
 void check_sequence(Oid sequence);
 
 // Checks the registers of the recovery period. Both are InvalidOid in version 1.0.
-void check_registers(Oid grace, Oid recovery);
+void check_recovery_sequences(Oid grace, Oid recovery);
 
 // Returns the index of the attached leases, or InvalidOid if there is none. Finds it by its
 // definition, because an administrator may have created another index of its name.

@@ -9,23 +9,23 @@
 namespace lease {
 
 // A lease and its row, as this transaction sees it now: committed, or written by this transaction.
-// The texts in `row` are valid until release_tuple().
+// The texts in `row` are valid until unpin_tuple().
 struct LeaseTuple {
     Table *table = nullptr;
     std::string_view name;
     Buffer buffer = InvalidBuffer; // pinned if the lease has a row
     HeapTupleData tuple = {};
     Row row = {};
-    bool is_read = false;      // locate_tuple() leaves `row` empty
-    bool is_locked = false;    // by this transaction
-    Step step = Step::grant;   // the change that prepare_change() has prepared
-    bool changes_key = false;  // this change conflicts with the row locks of foreign keys
-    bool by_statement = false; // this change needs an UPDATE statement
-    std::optional<bool> entitled =
+    bool is_deformed = false;                   // locate_tuple() leaves `row` empty
+    bool is_locked = false;                     // by this transaction
+    ChangeKind change_kind = ChangeKind::grant; // the change that prepare_change() has prepared
+    bool changes_key = false;     // this change conflicts with the row locks of foreign keys
+    bool uses_sql_update = false; // this change needs an UPDATE statement
+    std::optional<bool> has_role =
         {}; // the caller has the privileges of the row's role, once checked
 
     const Row *row_or_null() const {
-        Assert(is_read || !BufferIsValid(buffer));
+        Assert(is_deformed || !BufferIsValid(buffer));
         return BufferIsValid(buffer) ? &row : nullptr;
     }
 };
@@ -35,10 +35,10 @@ LeaseTuple find_tuple(Table &table, std::string_view name);
 
 // These functions do the same in two steps. A failed try needs only the first one.
 LeaseTuple locate_tuple(Table &table, std::string_view name);
-void read_tuple(LeaseTuple &lease);
+void deform_tuple(LeaseTuple &lease);
 
 // Unpins the row.
-void release_tuple(LeaseTuple &lease);
+void unpin_tuple(LeaseTuple &lease);
 
 // Returns true if no other version of the row was committed since it was found.
 bool is_unchanged(const LeaseTuple &lease);
@@ -51,11 +51,11 @@ void for_each_attached(Table &table, void (*visit)(const LeaseTuple &lease, void
 
 // The tenure of a lease in the snapshot of a REPEATABLE READ or SERIALIZABLE transaction, without
 // changes of the transaction itself.
-struct SeenTenure {
+struct SnapshotTenure {
     std::optional<std::int64_t> token; // nothing if there was no row
     bool ended = false;                // by a release or break
 };
-SeenTenure tenure_before_transaction(Table &table, std::string_view name);
+SnapshotTenure tenure_in_snapshot(Table &table, std::string_view name);
 
 } // namespace lease
 

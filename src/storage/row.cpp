@@ -35,7 +35,7 @@ std::optional<Usec> interval_at(const Table &table, Column column) {
     if (table.nulls[column])
         return std::nullopt;
     const Interval *value = DatumGetIntervalP(table.values[column]);
-    const Duration length = keep_from({value->month, value->day, value->time});
+    const Duration length = duration_from_interval({value->month, value->day, value->time});
     if (length.error != DurationError::none)
         return std::nullopt;
     return length.usec;
@@ -81,7 +81,7 @@ void put_tenure_end(Table &table, Column column, std::optional<TenureEnd> end) {
 
 // heap_deform_tuple() would read all columns, and heap_getattr() would start at the first column
 // for each of them.
-void read_first_columns(HeapTuple tuple, TupleDesc desc, int count, Datum *values, bool *nulls) {
+void deform_first_columns(HeapTuple tuple, TupleDesc desc, int count, Datum *values, bool *nulls) {
     const HeapTupleHeader header = tuple->t_data;
     const int stored = HeapTupleHeaderGetNatts(header);
     const char *data = (const char *)header + header->t_hoff;
@@ -116,7 +116,7 @@ std::string_view name_from_tuple(const Table &table, HeapTuple tuple) {
 Row owner_and_expiry_from_tuple(const Table &table, HeapTuple tuple) {
     Datum values[col_expiry + 1] = {};
     bool nulls[col_expiry + 1] = {};
-    read_first_columns(tuple, RelationGetDescr(table.heap), col_expiry + 1, values, nulls);
+    deform_first_columns(tuple, RelationGetDescr(table.heap), col_expiry + 1, values, nulls);
     Row row;
     if (!nulls[col_owner])
         row.owner = text_view(values[col_owner]);
@@ -149,7 +149,7 @@ Row row_from_tuple(Table &table, HeapTuple tuple) {
     return row;
 }
 
-void put_row(Table &table, const Row &row) {
+void fill_values(Table &table, const Row &row) {
     allocate_values(table);
     table.values_source = nullptr;
     put_text(table, col_owner, row.owner);

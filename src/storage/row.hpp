@@ -18,7 +18,7 @@ Row owner_and_expiry_from_tuple(const Table &table, HeapTuple tuple);
 std::string_view name_from_tuple(const Table &table, HeapTuple tuple);
 
 // Puts all columns except the name into `values` and `nulls` of the table.
-void put_row(Table &table, const Row &row);
+void fill_values(Table &table, const Row &row);
 
 // Returns the bytes of a text datum. Detoasts it in the current memory context if necessary.
 inline std::string_view text_view(Datum datum) {

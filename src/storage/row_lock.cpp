@@ -9,28 +9,28 @@ namespace {
 
 // Takes the lock for a change, unless the table is open with it. Returns false if another session
 // has locked the table.
-bool try_lock_for_change(const Table &table) {
+bool try_lock_table_for_write(const Table &table) {
     return table.lock == RowExclusiveLock ||
            try_lock_table(RelationGetRelid(table.heap), RowExclusiveLock);
 }
 
 // Returns true if no transaction has changed or locked the row since it was found. Returns false
 // for locks of this transaction and of foreign keys, which need a closer check.
-bool is_untouched(LeaseTuple &lease) {
-    const HeapTupleHeader seen = lease.tuple.t_data;
-    bool untouched = false;
+bool is_unlocked_and_current(LeaseTuple &lease) {
+    const HeapTupleHeader old_address = lease.tuple.t_data;
+    bool is_updatable = false;
     LockBuffer(lease.buffer, BUFFER_LOCK_SHARE);
     const Page page = BufferGetPage(lease.buffer);
     const ItemId item = PageGetItemId(page, ItemPointerGetOffsetNumber(&lease.tuple.t_self));
     if (ItemIdIsNormal(item)) {
         lease.tuple.t_data = (HeapTupleHeader)PageGetItem(page, item);
-        untouched = HeapTupleSatisfiesUpdate(&lease.tuple, GetCurrentCommandId(false),
-                                             lease.buffer) == TM_Ok;
+        is_updatable = HeapTupleSatisfiesUpdate(&lease.tuple, GetCurrentCommandId(false),
+                                                lease.buffer) == TM_Ok;
     }
     LockBuffer(lease.buffer, BUFFER_LOCK_UNLOCK);
-    if (untouched && lease.tuple.t_data != seen) // pruning has moved the row on its page
-        read_tuple(lease);
-    return untouched;
+    if (is_updatable && lease.tuple.t_data != old_address) // pruning has moved the row on its page
+        deform_tuple(lease);
+    return is_updatable;
 }
 
 // A row lock of a foreign key blocks only changes of keys. A transaction does not block itself.
@@ -47,14 +47,14 @@ RowStatus lock_tuple(LeaseTuple &lease) {
     const TM_Result result =
         heap_lock_tuple(lease.table->heap, &lease.tuple, GetCurrentCommandId(true), mode,
                         LockWaitSkip, false, &locked, &failure);
-    release_tuple(lease);
+    unpin_tuple(lease);
     lease.buffer = locked;
 
     switch (result) {
     case TM_Ok:
         lease.is_locked = true;
         lease.table->has_changes = true;
-        read_tuple(lease);
+        deform_tuple(lease);
         return RowStatus::ready;
     case TM_WouldBlock:
         cancel_change(lease);
@@ -75,29 +75,29 @@ RowStatus lock_tuple(LeaseTuple &lease) {
 
 } // namespace
 
-RowStatus prepare_change(LeaseTuple &lease, Step step) {
+RowStatus prepare_change(LeaseTuple &lease, ChangeKind change_kind) {
     Table &table = *lease.table;
-    lease.step = step;
-    close_index(table);
-    if (!try_lock_for_change(table)) {
+    lease.change_kind = change_kind;
+    close_primary_key(table);
+    if (!try_lock_table_for_write(table)) {
         // Releases the pin: VACUUM may wait for this page, and the session with the conflicting
         // lock may wait for VACUUM. Keeps the table lock for the next attempt. Otherwise a session
         // that waits for the table would make each attempt fail, even if it waits for this
         // transaction.
-        release_tuple(lease);
-        lock_for_change(table);
+        unpin_tuple(lease);
+        lock_table_for_write(table);
         return RowStatus::changed;
     }
 
     begin_asynchronous_write(); // the caller ends it if a crash may undo the change
     // Only changes prune the page, so that failed tries write nothing.
-    server::prune_if_worth_it(table.heap, lease.buffer);
-    lease.by_statement = needs_statement(table.heap);
-    if (server::updates_unlocked_rows && step != Step::removal && !lease.by_statement &&
-        is_untouched(lease))
+    server::prune_page_opt(table.heap, lease.buffer);
+    lease.uses_sql_update = needs_sql_update(table.heap);
+    if (server::updates_unlocked_rows && change_kind != ChangeKind::removal &&
+        !lease.uses_sql_update && is_unlocked_and_current(lease))
         return RowStatus::ready;
 
-    lease.changes_key = changes_key(table.heap, step);
+    lease.changes_key = changes_key(table.heap, change_kind);
     return lock_tuple(lease);
 }
 

@@ -19,7 +19,7 @@ enum class RowStatus {
 // whether another transaction was faster. For a row that is ready, the call takes RowExclusiveLock
 // on the table. If it has to wait for that lock, it releases the tuple and returns `changed`. The
 // table then keeps the lock until it is closed.
-RowStatus prepare_change(LeaseTuple &lease, Step step);
+RowStatus prepare_change(LeaseTuple &lease, ChangeKind change_kind);
 
 // Releases the table lock of prepare_change() if the row will not be changed. Keeps it if the row
 // is locked.

@@ -15,20 +15,20 @@ namespace {
 // Inserts an entry into an index of the extension. Does not check uniqueness: the name does not
 // change, the row is locked, and a session may have many leases. The check would read all dead
 // versions that an old snapshot keeps.
-void insert_own_entry(Table &table, Oid index_id, Column column, HeapTuple fresh) {
+void insert_into_own_index(Table &table, Oid index_id, Column column, HeapTuple new_tuple) {
     Datum key[1] = {0};
     bool null[1] = {false};
-    key[0] = heap_getattr(fresh, column + 1, RelationGetDescr(table.heap), &null[0]);
+    key[0] = heap_getattr(new_tuple, column + 1, RelationGetDescr(table.heap), &null[0]);
     if (null[0]) // the session index has only attached leases
         return;
     const Relation index = index_open(index_id, RowExclusiveLock);
-    index_insert(index, key, null, &fresh->t_self, table.heap, UNIQUE_CHECK_NO, column == col_name,
-                 BuildIndexInfo(index));
+    index_insert(index, key, null, &new_tuple->t_self, table.heap, UNIQUE_CHECK_NO,
+                 column == col_name, BuildIndexInfo(index));
     index_close(index, RowExclusiveLock);
 }
 
 // Moves an index of the extension behind the indexes that ExecInsertIndexTuples() handles.
-void leave_out(ResultRelInfo *target, Oid index) {
+void skip_index(ResultRelInfo *target, Oid index) {
     for (int i = 0; i < target->ri_NumIndices; i++)
         if (RelationGetRelid(target->ri_IndexRelationDescs[i]) == index) {
             const int last = --target->ri_NumIndices;
@@ -39,22 +39,23 @@ void leave_out(ResultRelInfo *target, Oid index) {
 
 // Leaves the indexes of an administrator to the executor, because they can have expressions,
 // predicates and any access method. Their functions run as the owner of the table.
-void insert_other_entries(Table &table, HeapTuple fresh, server::IndexEntries entries) {
-    const Identity caller = switch_to(table.heap->rd_rel->relowner, SECURITY_RESTRICTED_OPERATION);
+void insert_into_added_indexes(Table &table, HeapTuple new_tuple, server::IndexEntries entries) {
+    const SavedUser caller =
+        switch_user(table.heap->rd_rel->relowner, SECURITY_RESTRICTED_OPERATION);
     EState *estate = CreateExecutorState();
     ResultRelInfo *target = makeNode(ResultRelInfo);
     InitResultRelInfo(target, table.heap, 0, nullptr, 0);
     ExecOpenIndices(target, false);
     const int opened = target->ri_NumIndices;
-    leave_out(target, RelationGetRelid(primary_key(table)));
-    leave_out(target, table.session_index);
+    skip_index(target, RelationGetRelid(primary_key(table)));
+    skip_index(target, table.session_index);
 
     TupleTableSlot *slot = MakeSingleTupleTableSlot(RelationGetDescr(table.heap), &TTSOpsHeapTuple);
-    ExecStoreHeapTuple(fresh, slot, false);
-    slot->tts_tid = fresh->t_self;
+    ExecStoreHeapTuple(new_tuple, slot, false);
+    slot->tts_tid = new_tuple->t_self;
     slot->tts_tableOid = RelationGetRelid(table.heap);
-    const List *unsure = server::insert_index_tuples(target, slot, estate, entries);
-    if (unsure != NIL)
+    const List *recheck_indexes = server::insert_index_tuples(target, slot, estate, entries);
+    if (recheck_indexes != NIL)
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
                         errmsg("table \"dist_lock\" cannot have deferrable constraints"),
                         errhint("Drop them, or recreate them as NOT DEFERRABLE.")));
@@ -63,34 +64,35 @@ void insert_other_entries(Table &table, HeapTuple fresh, server::IndexEntries en
     target->ri_NumIndices = opened; // so that ExecCloseIndices() closes all of them
     ExecCloseIndices(target);
     FreeExecutorState(estate);
-    switch_back(caller);
+    restore_user(caller);
 }
 
-void insert_entries(Table &table, HeapTuple fresh, server::IndexEntries entries) {
+void insert_index_entries(Table &table, HeapTuple new_tuple, server::IndexEntries entries) {
     if (entries == server::IndexEntries::none)
         return;
     const Oid primary = RelationGetRelid(primary_key(table));
-    bool others = false;
+    bool has_added_indexes = false;
     List *indexes = RelationGetIndexList(table.heap);
     ListCell *cell = nullptr;
     foreach (cell, indexes) {
         const Oid index = lfirst_oid(cell);
         if (index != primary && index != table.session_index)
-            others = true;
+            has_added_indexes = true;
         else if (entries == server::IndexEntries::all)
-            insert_own_entry(table, index, index == primary ? col_name : col_session_pid, fresh);
+            insert_into_own_index(table, index, index == primary ? col_name : col_session_pid,
+                                  new_tuple);
     }
     list_free(indexes);
-    if (others)
-        insert_other_entries(table, fresh, entries);
+    if (has_added_indexes)
+        insert_into_added_indexes(table, new_tuple, entries);
 }
 
-const char *insert_text(Relation heap) {
+const char *insert_sql(Relation heap) {
     StringInfoData columns;
     initStringInfo(&columns);
     for (int i = 0; i < column_count; i++) {
         appendStringInfoString(&columns, i == 0 ? "" : ", ");
-        appendStringInfoString(&columns, column_shapes[i].name);
+        appendStringInfoString(&columns, column_definitions[i].name);
     }
     return psprintf(
         "INSERT INTO %s (%s) SELECT %s FROM pg_catalog.unnest($1) ON CONFLICT (name) DO NOTHING",
@@ -102,7 +104,7 @@ Datum row_array(Table &table, const NewRow *rows, int count) {
     const TupleDesc desc = RelationGetDescr(table.heap);
     auto *elements = (Datum *)palloc(count * sizeof(Datum));
     for (int i = 0; i < count; i++) {
-        put_row(table, rows[i].row);
+        fill_values(table, rows[i].row);
         table.values[col_name] = text_datum(rows[i].name);
         table.nulls[col_name] = false;
         std::fill(table.nulls + column_count, table.nulls + desc->natts, true);
@@ -114,31 +116,31 @@ Datum row_array(Table &table, const NewRow *rows, int count) {
 
 // Returns true if the lease has this row. A trigger or rule of an administrator may have changed
 // it.
-bool has_row(Table &table, std::string_view name, const Row &row) {
+bool stored_row_matches(Table &table, std::string_view name, const Row &row) {
     LeaseTuple written = find_tuple(table, name);
     const Row *found = written.row_or_null();
     const bool is_same =
         found != nullptr && found->owner == row.owner && found->expiry == row.expiry &&
         found->token == row.token && found->granted_to == row.granted_to &&
         found->session_pid == row.session_pid && found->session_start == row.session_start;
-    release_tuple(written);
+    unpin_tuple(written);
     return is_same;
 }
 
-void refuse_changed_row() {
+void report_altered_row() {
     ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
                     errmsg("new row in \"dist_lock\" was changed by a trigger or rule"),
                     errhint("Check the triggers and rules on \"dist_lock\".")));
 }
 
-const char *update_text(Relation heap, Step step) {
+const char *update_sql(Relation heap, ChangeKind change_kind) {
     StringInfoData text;
     initStringInfo(&text);
     appendStringInfo(&text, "UPDATE ONLY %s SET ", qualified_name(heap));
     const char *separator = "";
     for (int i = 0; i < column_count; i++)
-        if (changes(step, i)) {
-            appendStringInfo(&text, "%s%s = $%d", separator, column_shapes[i].name, i + 1);
+        if (changes_column(change_kind, i)) {
+            appendStringInfo(&text, "%s%s = $%d", separator, column_definitions[i].name, i + 1);
             separator = ", ";
         }
     appendStringInfoString(&text, " WHERE ctid OPERATOR(pg_catalog.=) $1");
@@ -146,26 +148,26 @@ const char *update_text(Relation heap, Step step) {
 }
 
 // Runs the UPDATE with the values of `table`. $1 is the ctid, $2 the second column, and so on.
-std::uint64_t run_update(Table &table, Step step) {
-    static Statement statements[(int)Step::removal];
+std::uint64_t run_update(Table &table, ChangeKind change_kind) {
+    static Statement statements[(int)ChangeKind::removal];
     Oid types[column_count];
     char nulls[column_count];
     for (int i = 0; i < column_count; i++) {
-        types[i] = i == col_name ? TIDOID : column_shapes[i].type;
+        types[i] = i == col_name ? TIDOID : column_definitions[i].type;
         nulls[i] = table.nulls[i] ? 'n' : ' ';
     }
-    return run_as_owner(statements[(int)step], table.heap, ACL_UPDATE,
-                        update_text(table.heap, step),
-                        {column_count, types, table.values, nulls, false});
+    return run_statement(statements[(int)change_kind], table.heap, ACL_UPDATE,
+                         update_sql(table.heap, change_kind),
+                         {column_count, types, table.values, nulls, false});
 }
 
 // Changes the locked row by UPDATE, so that triggers fire. Finds the row by ctid: a search by name
 // would leave predicate locks that other leases share.
-void change_by_statement(LeaseTuple &lease, const Row &next) {
+void change_by_sql_update(LeaseTuple &lease, const Row &next) {
     Table &table = *lease.table;
-    ItemPointerData place = lease.tuple.t_self;
-    put_row(table, next);
-    table.values[col_name] = PointerGetDatum(&place);
+    ItemPointerData tid = lease.tuple.t_self;
+    fill_values(table, next);
+    table.values[col_name] = PointerGetDatum(&tid);
     table.nulls[col_name] = false;
     Row written = next;
     // The texts of `next` may be in the tuple, which is released.
@@ -174,40 +176,40 @@ void change_by_statement(LeaseTuple &lease, const Row &next) {
     if (next.granted_to)
         written.granted_to = text_view(table.values[col_granted_to]);
 
-    release_tuple(lease); // no pin while triggers run
-    close_index(table);
-    keep_commit_level(); // triggers may write something that must be durable
-    if (run_update(table, lease.step) != 1)
+    unpin_tuple(lease); // no pin while triggers run
+    close_primary_key(table);
+    mark_other_write(); // triggers may write something that must be durable
+    if (run_update(table, lease.change_kind) != 1)
         ereport(ERROR,
                 (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
                  errmsg("change of a row in \"dist_lock\" was suppressed by a trigger or rule"),
                  errhint("Check the triggers and rules on \"dist_lock\".")));
-    if (!has_row(table, lease.name, written))
-        refuse_changed_row();
+    if (!stored_row_matches(table, lease.name, written))
+        report_altered_row();
 }
 
 } // namespace
 
 bool change_row(LeaseTuple &lease, const Row &next) {
-    if (lease.by_statement) {
-        change_by_statement(lease, next);
+    if (lease.uses_sql_update) {
+        change_by_sql_update(lease, next);
         return true;
     }
     Table &table = *lease.table;
     CheckCmdReplicaIdentity(table.heap, CMD_UPDATE);
     if (table.values_source != lease.tuple.t_data) // another row or version was read since
         row_from_tuple(table, &lease.tuple);
-    put_row(table, next); // columns of an administrator keep their values
-    HeapTuple fresh = heap_form_tuple(RelationGetDescr(table.heap), table.values, table.nulls);
+    fill_values(table, next); // columns of an administrator keep their values
+    HeapTuple new_tuple = heap_form_tuple(RelationGetDescr(table.heap), table.values, table.nulls);
 
     // The statement that calls this function may change the same row, too. It fails if a later
     // command has changed the row. It would silently skip a change by its own command.
     CommandCounterIncrement();
-    ItemPointerData old_place = lease.tuple.t_self;
+    ItemPointerData old_tid = lease.tuple.t_self;
     server::IndexEntries entries = server::IndexEntries::none;
     const TM_Result result = server::update_tuple(
-        table.heap, &old_place, fresh, GetCurrentCommandId(true), lease.is_locked, &entries);
-    release_tuple(lease); // no pin while functions of an administrator's indexes run
+        table.heap, &old_tid, new_tuple, GetCurrentCommandId(true), lease.is_locked, &entries);
+    unpin_tuple(lease); // no pin while functions of an administrator's indexes run
     if (result != TM_Ok) {
         if (lease.is_locked)
             elog(ERROR, "locked row of a lease could not be updated: %d", (int)result);
@@ -215,8 +217,8 @@ bool change_row(LeaseTuple &lease, const Row &next) {
         return false;
     }
     table.has_changes = true;
-    insert_entries(table, fresh, entries);
-    cache_tid(lease.name, fresh->t_self);
+    insert_index_entries(table, new_tuple, entries);
+    cache_tid(lease.name, new_tuple->t_self);
     // Later commands of this transaction, even in the same statement, must see this version.
     CommandCounterIncrement();
     return true;
@@ -226,23 +228,23 @@ void insert_rows(Table &table, NewRow *rows, int count) {
     static Statement statement;
     Datum array = row_array(table, rows, count);
     const Oid type = get_array_type(RelationGetDescr(table.heap)->tdtypeid);
-    close_index(table);
+    close_primary_key(table);
     begin_asynchronous_write();
     if (fires_on_insert(table.heap))
-        keep_commit_level();
+        mark_other_write();
     const std::uint64_t inserted =
-        run_as_owner(statement, table.heap, ACL_INSERT, insert_text(table.heap),
-                     {1, &type, &array, nullptr, false});
+        run_statement(statement, table.heap, ACL_INSERT, insert_sql(table.heap),
+                      {1, &type, &array, nullptr, false});
     if (inserted == 0)
         return;
     table.has_changes = true;
     std::uint64_t found = 0;
     for (int i = 0; i < count; i++) {
-        rows[i].is_inserted = has_row(table, rows[i].name, rows[i].row);
+        rows[i].is_inserted = stored_row_matches(table, rows[i].name, rows[i].row);
         found += rows[i].is_inserted ? 1 : 0;
     }
     if (found != inserted)
-        refuse_changed_row();
+        report_altered_row();
     end_asynchronous_write();
 }
 

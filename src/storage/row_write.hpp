@@ -21,8 +21,8 @@ struct NewRow {
 
 // Inserts the rows with one statement, because PostgreSQL parses the table's CHECK constraints for
 // each statement. Leaves `is_inserted` false if another session was faster, or if a trigger
-// suppressed the row. Call lock_for_change() first. Errors: those of run_as_owner(); 27000 if a
-// trigger or rule changes a new row.
+// suppressed the row. Call lock_table_for_write() first. Errors: those of run_statement(); 27000 if
+// a trigger or rule changes a new row.
 void insert_rows(Table &table, NewRow *rows, int count);
 
 } // namespace lease

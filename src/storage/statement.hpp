@@ -19,15 +19,15 @@ struct Statement {
     Oid table;  // the only table that the text may name
     Oid parameter_types[column_count];
     std::uint64_t generation; // table_generation() when it was prepared
-    int running;              // number of nested runs
+    int active_executions;    // number of nested runs
 };
 
 struct Parameters {
     int count;
     const Oid *types;
     Datum *values;
-    const char *nulls;    // 'n' or ' ' for each value, or a null pointer if no value is NULL
-    bool plan_every_time; // the best plan depends on the values and on the size of the table
+    const char *nulls;      // 'n' or ' ' for each value, or a null pointer if no value is NULL
+    bool force_custom_plan; // the best plan depends on the values and on the size of the table
 };
 
 // Runs the statement as the table's owner, unless role_for_statement() chooses the caller, and
@@ -35,30 +35,30 @@ struct Parameters {
 // text must qualify each name with its schema, and each (sub)query that names the table must use a
 // parameter, which is where the name is verified. The caller holds RowExclusiveLock. Errors: those
 // of the statement and of role_for_statement(); 42P01 if the schema was renamed concurrently.
-std::uint64_t run_as_owner(Statement &statement, Relation table, AclMode writes, const char *text,
-                           const Parameters &parameters);
+std::uint64_t run_statement(Statement &statement, Relation table, AclMode writes, const char *text,
+                            const Parameters &parameters);
 
-// What switch_back() restores. After an error, the server restores it.
-struct Identity {
+// What restore_user() restores. After an error, the server restores it.
+struct SavedUser {
     Oid user;
-    int security;
-    int settings; // nesting level
+    int sec_context;
+    int guc_nest_level; // nesting level
 };
 
 // Prepares for running the table's triggers, checks and index expressions as `role`, with a
 // search_path that callers cannot change. Adds `restrictions` to the security context.
-Identity switch_to(Oid role, int restrictions);
-void switch_back(const Identity &caller);
+SavedUser switch_user(Oid role, int restrictions);
+void restore_user(const SavedUser &caller);
 
 // Calls `work` as a superuser, for tasks that neither the caller nor the owner needs privileges
 // for. `work` must not run functions of users. After an error, the server switches back.
 template <typename Work> void as_superuser(Work work) {
     Oid user = InvalidOid;
-    int security = 0;
-    GetUserIdAndSecContext(&user, &security);
-    SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, security | SECURITY_LOCAL_USERID_CHANGE);
+    int sec_context = 0;
+    GetUserIdAndSecContext(&user, &sec_context);
+    SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, sec_context | SECURITY_LOCAL_USERID_CHANGE);
     work();
-    SetUserIdAndSecContext(user, security);
+    SetUserIdAndSecContext(user, sec_context);
 }
 
 // Returns the name of the table with its schema, quoted for a statement.

@@ -15,7 +15,7 @@ namespace {
 // The table that was last opened. DDL of any session clears `valid`, even during the search for the
 // table. The callback does nothing else, because it runs wherever the server reads invalidation
 // messages.
-struct KnownTable {
+struct TableCache {
     bool valid;
     bool checked; // has the expected definition
     std::uint64_t generation;
@@ -23,13 +23,13 @@ struct KnownTable {
     Oid relation;
     Oid token_sequence;
     Oid session_index;
-    Oid grace_register;
-    Oid recovery_register;
+    Oid grace_sequence;
+    Oid recovery_sequence;
     Oid notes;
     Oid citus_group;
 };
 
-KnownTable known;
+TableCache cached;
 
 // The schema of a function. Altering any function clears this cache.
 struct FunctionSchema {
@@ -42,14 +42,15 @@ constexpr Oid schema_cache_size = 32;
 
 FunctionSchema schema_cache[schema_cache_size];
 
-void on_relation_change(Datum, Oid relation) {
-    if (relation == InvalidOid || relation == known.relation || relation == known.token_sequence ||
-        relation == known.grace_register || relation == known.recovery_register ||
-        relation == known.notes || relation == known.citus_group)
-        known.valid = false;
+void on_relcache_invalidation(Datum, Oid relation) {
+    if (relation == InvalidOid || relation == cached.relation ||
+        relation == cached.token_sequence || relation == cached.grace_sequence ||
+        relation == cached.recovery_sequence || relation == cached.notes ||
+        relation == cached.citus_group)
+        cached.valid = false;
 }
 
-void on_function_change(Datum, server::CacheId, uint32) {
+void on_proc_invalidation(Datum, server::CacheId, uint32) {
     memset(schema_cache, 0, sizeof(schema_cache));
 }
 
@@ -60,7 +61,7 @@ Oid schema_of(Oid function) {
     return entry.schema;
 }
 
-// Stores the relation in `known` before any check, so that the callback notices DDL from then on.
+// Stores the relation in `cached` before any check, so that the callback notices DDL from then on.
 void find_relation(const char *name, Oid schema, Oid function, Oid *relation) {
     *relation = get_relname_relid(name, schema);
     if (!OidIsValid(*relation))
@@ -79,7 +80,7 @@ void find_relation(const char *name, Oid schema, Oid function, Oid *relation) {
 }
 
 // Does the same for a relation that version 1.0 does not have. Stores InvalidOid if there is none.
-void find_newer_relation(const char *name, Oid schema, Oid function, Oid *relation) {
+void find_optional_relation(const char *name, Oid schema, Oid function, Oid *relation) {
     *relation = get_relname_relid(name, schema);
     if (OidIsValid(*relation) && getExtensionOfObject(RelationRelationId, *relation) !=
                                      getExtensionOfObject(ProcedureRelationId, function))
@@ -87,18 +88,18 @@ void find_newer_relation(const char *name, Oid schema, Oid function, Oid *relati
 }
 
 void find_relations(Oid schema, Oid function) {
-    known.generation++;
+    cached.generation++;
     clear_tid_cache();
-    known.valid = true;
-    known.checked = false;
-    known.schema = schema;
+    cached.valid = true;
+    cached.checked = false;
+    cached.schema = schema;
     check_version(function);
-    find_relation("dist_lock", schema, function, &known.relation);
-    find_relation("dist_lock_token", schema, function, &known.token_sequence);
-    find_newer_relation("dist_lock_grace", schema, function, &known.grace_register);
-    find_newer_relation("dist_lock_recovery", schema, function, &known.recovery_register);
-    find_newer_relation("dist_lock_note", schema, function, &known.notes);
-    known.citus_group = get_relname_relid(citus_group_catalog, PG_CATALOG_NAMESPACE);
+    find_relation("dist_lock", schema, function, &cached.relation);
+    find_relation("dist_lock_token", schema, function, &cached.token_sequence);
+    find_optional_relation("dist_lock_grace", schema, function, &cached.grace_sequence);
+    find_optional_relation("dist_lock_recovery", schema, function, &cached.recovery_sequence);
+    find_optional_relation("dist_lock_note", schema, function, &cached.notes);
+    cached.citus_group = get_relname_relid(citus_group_catalog, PG_CATALOG_NAMESPACE);
 }
 
 bool has_expected_name(Relation heap, Oid schema) {
@@ -110,31 +111,31 @@ bool has_expected_name(Relation heap, Oid schema) {
 // invalidation messages of other sessions. If the transaction already holds the lock, no other
 // session can have changed the definition. So `known.valid` is enough, and faster than a catalog
 // lookup.
-Relation open_known(LOCKMODE lock) {
-    lock_table(known.relation, lock);
-    if (known.valid)
-        return table_open(known.relation, NoLock);
-    unlock_table(known.relation, lock);
+Relation open_cached(LOCKMODE lock) {
+    lock_table(cached.relation, lock);
+    if (cached.valid)
+        return table_open(cached.relation, NoLock);
+    unlock_table(cached.relation, lock);
     return nullptr;
 }
 
 // Finds the table and opens it. Returns null if it was renamed, moved or dropped meanwhile.
-Relation open_found(Oid schema, Oid function, LOCKMODE lock) {
+Relation look_up_and_open(Oid schema, Oid function, LOCKMODE lock) {
     find_relations(schema, function);
-    lock_table(known.relation, lock);
-    const Relation heap = try_table_open(known.relation, NoLock);
+    lock_table(cached.relation, lock);
+    const Relation heap = try_table_open(cached.relation, NoLock);
     if (heap == nullptr || !has_expected_name(heap, schema)) {
         if (heap != nullptr)
             table_close(heap, NoLock);
-        unlock_table(known.relation, lock);
+        unlock_table(cached.relation, lock);
         return nullptr;
     }
     check_citus(heap);
     check_columns(heap);
-    check_sequence(known.token_sequence);
-    check_registers(known.grace_register, known.recovery_register);
-    known.checked = true;
-    known.session_index = find_session_index(heap);
+    check_sequence(cached.token_sequence);
+    check_recovery_sequences(cached.grace_sequence, cached.recovery_sequence);
+    cached.checked = true;
+    cached.session_index = find_session_index(heap);
     return heap;
 }
 
@@ -145,20 +146,20 @@ Relation open_heap(Oid function, LOCKMODE lock) {
         ereport(ERROR, (errcode(ERRCODE_UNDEFINED_FUNCTION),
                         errmsg("called function of extension \"lease\" was dropped"),
                         errhint("Make sure that the extension is installed, and try again.")));
-    return known.valid && known.checked && known.schema == schema
-               ? open_known(lock)
-               : open_found(schema, function, lock);
+    return cached.valid && cached.checked && cached.schema == schema
+               ? open_cached(lock)
+               : look_up_and_open(schema, function, lock);
 }
 
 } // namespace
 
 void register_table_callbacks() {
-    CacheRegisterRelcacheCallback(on_relation_change, (Datum)0);
-    CacheRegisterSyscacheCallback(PROCOID, on_function_change, (Datum)0);
+    CacheRegisterRelcacheCallback(on_relcache_invalidation, (Datum)0);
+    CacheRegisterSyscacheCallback(PROCOID, on_proc_invalidation, (Datum)0);
 }
 
 std::uint64_t table_generation() {
-    return known.generation;
+    return cached.generation;
 }
 
 Oid find_table(Oid function) {
@@ -172,19 +173,19 @@ Table open_table(Oid function, LOCKMODE lock) {
     while ((table.heap = open_heap(function, lock)) == nullptr)
         CHECK_FOR_INTERRUPTS();
 
-    table.token_sequence = known.token_sequence;
-    table.session_index = known.session_index;
-    table.grace_register = known.grace_register;
-    table.recovery_register = known.recovery_register;
-    table.notes = known.notes;
+    table.token_sequence = cached.token_sequence;
+    table.session_index = cached.session_index;
+    table.grace_sequence = cached.grace_sequence;
+    table.recovery_sequence = cached.recovery_sequence;
+    table.notes = cached.notes;
     table.memory = CurrentMemoryContext;
     return table;
 }
 
-void lock_for_change(Table &table) {
+void lock_table_for_write(Table &table) {
     if (table.lock == RowExclusiveLock)
         return;
-    close_index(table);
+    close_primary_key(table);
     lock_table(RelationGetRelid(table.heap), RowExclusiveLock);
     unlock_table(RelationGetRelid(table.heap), table.lock);
     table.lock = RowExclusiveLock;
@@ -198,14 +199,14 @@ void allocate_values(Table &table) {
     table.nulls = (bool *)MemoryContextAlloc(table.memory, columns * sizeof(bool));
 }
 
-void close_index(Table &table) {
+void close_primary_key(Table &table) {
     if (table.primary_index != nullptr)
         index_close(table.primary_index, AccessShareLock);
     table.primary_index = nullptr;
 }
 
 void close_table(Table &table) {
-    close_index(table);
+    close_primary_key(table);
     const Oid relation = RelationGetRelid(table.heap);
     table_close(table.heap, NoLock);
     if (!table.has_changes)
@@ -214,7 +215,7 @@ void close_table(Table &table) {
 
 Relation open_session_index(const Table &table) {
     if (!OidIsValid(table.session_index))
-        refuse_definition("Index \"dist_lock_session\" does not exist.");
+        report_bad_definition("Index \"dist_lock_session\" does not exist.");
     return index_open(table.session_index, AccessShareLock);
 }
 
@@ -224,12 +225,12 @@ Relation primary_key(Table &table) {
 
     const Oid index = server::primary_key_of(table.heap);
     if (!OidIsValid(index))
-        refuse_definition("The table has no primary key, or its primary key is deferrable.");
+        report_bad_definition("The table has no primary key, or its primary key is deferrable.");
     table.primary_index = index_open(index, AccessShareLock);
     if (table.primary_index->rd_index->indnatts != 1 ||
         table.primary_index->rd_index->indkey.values[0] != col_name + 1 ||
         table.primary_index->rd_indcollation[0] != C_COLLATION_OID)
-        refuse_definition(R"(The primary key must be column "name" with collation "C".)");
+        report_bad_definition(R"(The primary key must be column "name" with collation "C".)");
     return table.primary_index;
 }
 

@@ -17,8 +17,8 @@ struct Table {
     Oid token_sequence;
     Oid session_index; // of the attached leases; invalid if it was dropped
     // The sequences dist_lock_grace and dist_lock_recovery. Both are invalid in version 1.0.
-    Oid grace_register;
-    Oid recovery_register;
+    Oid grace_sequence;
+    Oid recovery_sequence;
     Oid notes;            // the table dist_lock_note. Invalid in version 1.0
     MemoryContext memory; // the memory context in which the table was opened
     Datum *values;        // one row, after allocate_values()
@@ -44,7 +44,7 @@ Oid find_table(Oid function);
 Table open_table(Oid function, LOCKMODE lock);
 
 // Raises the lock of the open table to RowExclusiveLock, and waits for it if necessary.
-void lock_for_change(Table &table);
+void lock_table_for_write(Table &table);
 
 // Allocates `values` and `nulls`. A failed try does not need them.
 void allocate_values(Table &table);
@@ -62,7 +62,7 @@ Relation primary_key(Table &table);
 
 // Closes the index of the primary key, if it is open. Call this before waiting for a stronger lock
 // on the table. REINDEX locks the table first and then waits for sessions that have the index open.
-void close_index(Table &table);
+void close_primary_key(Table &table);
 
 } // namespace lease
 

@@ -12,8 +12,8 @@ NameCache<ItemPointerData, 512> cache;
 // invalidates the length that this process has cached before it releases the lock. So the cached
 // length is never too large. The file is asked only if the cached length is too small or missing.
 bool has_block(Relation heap, BlockNumber block) {
-    const BlockNumber known = RelationGetSmgr(heap)->smgr_cached_nblocks[MAIN_FORKNUM];
-    return (known != InvalidBlockNumber && block < known) ||
+    const BlockNumber cached_blocks = RelationGetSmgr(heap)->smgr_cached_nblocks[MAIN_FORKNUM];
+    return (cached_blocks != InvalidBlockNumber && block < cached_blocks) ||
            block < RelationGetNumberOfBlocks(heap);
 }
 

@@ -8,7 +8,7 @@ bool is_keeper = false;
 
 namespace {
 
-constexpr const char *remedy =
+constexpr const char *trigger_hint =
     "First drop any triggers on the table, and foreign keys to it, that no administrator has "
     "created. Then revoke TRIGGER from other roles, also on the tables that the trigger writes, or "
     "approve the trigger with ALTER TABLE ... ENABLE ALWAYS TRIGGER.";
@@ -37,7 +37,7 @@ bool may_others_create_triggers(Relation table) {
 // Returns the name of a trigger that is enabled as CREATE [OR REPLACE] TRIGGER leaves it, or null.
 // Only the table's owner can change that. The name is a copy, because a catalog lookup can free
 // `trigdesc`.
-const char *ordinary_trigger(Relation table) {
+const char *unapproved_trigger(Relation table) {
     const TriggerDesc *triggers = table->trigdesc;
     for (int i = 0; triggers != nullptr && i < triggers->numtriggers; i++) {
         const Trigger &trigger = triggers->triggers[i];
@@ -49,7 +49,7 @@ const char *ordinary_trigger(Relation table) {
 
 // Returns the name of a trigger that another role may have created, or null.
 const char *untrusted_trigger(Relation table) {
-    const char *trigger = ordinary_trigger(table);
+    const char *trigger = unapproved_trigger(table);
     return trigger != nullptr && may_others_create_triggers(table) ? trigger : nullptr;
 }
 
@@ -73,7 +73,7 @@ StatementRole role_for_statement(Relation table, AclMode privileges) {
                  errdetail("While other roles have the TRIGGER privilege on the table, its "
                            "triggers run as the caller, who must be allowed to read and write it, "
                            "and must not be a superuser, its owner or the lease keeper."),
-                 errhint("%s", remedy)));
+                 errhint("%s", trigger_hint)));
     // A session that has only switched roles can be the owner again at COMMIT. The restriction
     // keeps the trigger from deferring any code until then.
     const bool can_become_owner = is_member_of_role(GetAuthenticatedUserId(), owner);
@@ -82,13 +82,13 @@ StatementRole role_for_statement(Relation table, AclMode privileges) {
 
 void warn_if_keeper_is_refused(Relation table) {
     const char *trigger = untrusted_trigger(table);
-    if (trigger != nullptr && needs_statement(table))
+    if (trigger != nullptr && needs_sql_update(table))
         ereport(WARNING,
                 (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
                  errmsg("attached leases will expire because the keeper cannot renew them"),
                  errdetail("Another role may have created trigger \"%s\" on table \"%s\".", trigger,
                            RelationGetRelationName(table)),
-                 errhint("%s", remedy)));
+                 errhint("%s", trigger_hint)));
 }
 
 } // namespace lease

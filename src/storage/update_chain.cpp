@@ -5,7 +5,7 @@ namespace lease {
 namespace {
 
 // Returns the place of the next version on the same page, or InvalidOffsetNumber.
-OffsetNumber successor_on_page(HeapTupleHeader header, BlockNumber block, OffsetNumber offset) {
+OffsetNumber next_version_on_page(HeapTupleHeader header, BlockNumber block, OffsetNumber offset) {
     const ItemPointerData &next = header->t_ctid;
     if ((header->t_infomask & HEAP_XMAX_INVALID) || HeapTupleHeaderIsOnlyLocked(header) ||
         HeapTupleHeaderIndicatesMovedPartitions(header) ||
@@ -22,10 +22,10 @@ bool visible_version(Relation heap, Buffer buffer, const ItemPointerData &tid, S
     const Page page = BufferGetPage(buffer);
     const BlockNumber block = ItemPointerGetBlockNumber(&tid);
     OffsetNumber offset = ItemPointerGetOffsetNumber(&tid);
-    TransactionId made_by = InvalidTransactionId; // has replaced the previous version
+    TransactionId prior_xmax = InvalidTransactionId; // has replaced the previous version
 
     // A longer chain than a page has room for would be a corrupt circle.
-    for (int step = 0; step <= (int)MaxHeapTuplesPerPage; step++) {
+    for (int hops = 0; hops <= (int)MaxHeapTuplesPerPage; hops++) {
         if (offset < FirstOffsetNumber || offset > PageGetMaxOffsetNumber(page))
             return false;
         const ItemId item = PageGetItemId(page, offset);
@@ -41,15 +41,15 @@ bool visible_version(Relation heap, Buffer buffer, const ItemPointerData &tid, S
         tuple->t_tableOid = RelationGetRelid(heap);
         ItemPointerSet(&tuple->t_self, block, offset);
         // Another row may use the place now.
-        if (TransactionIdIsValid(made_by) && HeapTupleHeaderGetXmin(tuple->t_data) != made_by)
+        if (TransactionIdIsValid(prior_xmax) && HeapTupleHeaderGetXmin(tuple->t_data) != prior_xmax)
             return false;
         if (HeapTupleSatisfiesVisibility(tuple, snapshot, buffer))
             return true;
 
-        offset = successor_on_page(tuple->t_data, block, offset);
+        offset = next_version_on_page(tuple->t_data, block, offset);
         if (offset == InvalidOffsetNumber)
             return false;
-        made_by = HeapTupleHeaderGetUpdateXid(tuple->t_data);
+        prior_xmax = HeapTupleHeaderGetUpdateXid(tuple->t_data);
     }
     return false;
 }

@@ -20,7 +20,7 @@ std::optional<std::int64_t> acquire_lease(const WaitingCall &call, const Request
 
 // Waits until the deadline for all leases, and stores their tokens. Returns false if they were not
 // available together before. Errors: as above.
-bool acquire_leases(const WaitingCall &call, const JointRequest &request, std::int64_t *tokens);
+bool acquire_leases(const WaitingCall &call, const MultiRequest &request, std::int64_t *tokens);
 
 } // namespace lease
 

@@ -11,31 +11,31 @@ namespace lease {
 
 namespace {
 
-constexpr Usec longest_sleep = 1000000;
+constexpr Usec max_sleep = 1000000;
 
 } // namespace
 
 WaitLoop begin_wait_loop() {
     WaitLoop loop = {CurrentMemoryContext, nullptr};
-    loop.per_round =
+    loop.per_iteration =
         AllocSetContextCreate(loop.caller, "waiting for a lease", ALLOCSET_DEFAULT_SIZES);
     return loop;
 }
 
 void end_wait_loop(const WaitLoop &loop) {
     MemoryContextSwitchTo(loop.caller);
-    MemoryContextDelete(loop.per_round);
+    MemoryContextDelete(loop.per_iteration);
 }
 
-void begin_round(const WaitLoop &loop) {
-    MemoryContextReset(loop.per_round);
-    MemoryContextSwitchTo(loop.per_round);
+void begin_iteration(const WaitLoop &loop) {
+    MemoryContextReset(loop.per_iteration);
+    MemoryContextSwitchTo(loop.per_iteration);
     ResetLatch(MyLatch);
-    require_client(!can_detect_disconnect() || pq_check_connection());
+    exit_unless_connected(!can_detect_disconnect() || pq_check_connection());
 }
 
 // The server itself does not notice that the client of a sleeping session has disconnected.
-void require_client(bool is_connected) {
+void exit_unless_connected(bool is_connected) {
     if (!is_connected) {
         ClientConnectionLost = true;
         InterruptPending = true;
@@ -43,8 +43,8 @@ void require_client(bool is_connected) {
     CHECK_FOR_INTERRUPTS();
 }
 
-Usec next_round_at(Usec instant, std::optional<Usec> deadline) {
-    Usec at = read_clock() + longest_sleep;
+Usec next_poll_at(Usec instant, std::optional<Usec> deadline) {
+    Usec at = read_clock() + max_sleep;
     if (instant != 0)
         at = Min(at, instant);
     if (deadline)

@@ -19,39 +19,39 @@ struct WaitingCall {
 // The memory contexts of a loop.
 struct WaitLoop {
     MemoryContext caller;
-    MemoryContext per_round;
+    MemoryContext per_iteration;
 };
 WaitLoop begin_wait_loop();
 void end_wait_loop(const WaitLoop &loop);
 
 // Begins a round: frees the memory of the last one, accepts new wake-ups, and ends the session if
 // its client has disconnected.
-void begin_round(const WaitLoop &loop);
+void begin_iteration(const WaitLoop &loop);
 
 // Ends the session unless the client is connected.
-void require_client(bool is_connected);
+void exit_unless_connected(bool is_connected);
 
-inline bool is_over(std::optional<Usec> deadline) {
+inline bool deadline_passed(std::optional<Usec> deadline) {
     return deadline && *deadline <= read_clock();
 }
 
 // Returns when the next round is due without a wake-up: at `instant` (0: unknown), at the deadline,
 // or after a second.
-Usec next_round_at(Usec instant, std::optional<Usec> deadline);
+Usec next_poll_at(Usec instant, std::optional<Usec> deadline);
 
 // Sleeps until this time or a wake-up, or until the client disconnects.
 void sleep_until(Usec instant);
 
-// Calls `read` with the open table and a new snapshot. Returns its result.
-template <typename Read> auto read_briefly(const WaitingCall &call, Read read) {
+// Calls `callback` with the open table and a new snapshot. Returns its result.
+template <typename Callback> auto with_open_table(const WaitingCall &call, Callback callback) {
     Table table = open_table(call.function, AccessShareLock);
     PushActiveSnapshot(GetCatalogSnapshot(RelationGetRelid(table.heap)));
-    const auto result = read(table);
+    const auto result = callback(table);
     PopActiveSnapshot();
     close_table(table);
     InvalidateCatalogSnapshotConditionally();
     if (call.owns_transaction && !TransactionIdIsValid(GetTopTransactionIdIfAny()))
-        server::renew_virtual_transaction_id();
+        server::assign_new_vxid();
     return result;
 }
 

@@ -36,7 +36,7 @@ struct Source {
 
     Source(const std::uint8_t *data, std::size_t size) : bytes(data, size) {
         for (std::string &text : texts)
-            text = bytes.ConsumeRandomLengthString(longest_name);
+            text = bytes.ConsumeRandomLengthString(max_name_length);
     }
 
     bool flag() { return bytes.ConsumeBool(); }
@@ -102,23 +102,24 @@ void fuzz_durations(FuzzedDataProvider &bytes) {
         (months == Int::min() && days == Int::min() && usec == std::numeric_limits<Usec>::min());
     const Wide exact = days * day + usec;
 
-    check_duration(ttl_from({months, days, usec}), exact, infinite, months != 0, true);
-    check_duration(keep_from({months, days, usec}), exact, infinite, months != 0, false);
-    const Wide wait = (Wide{months} * 30 + days) * day + usec;
-    check_duration(wait_from({months, days, usec}), wait > longest ? longest : wait, false, false,
+    check_duration(ttl_from_interval({months, days, usec}), exact, infinite, months != 0, true);
+    check_duration(duration_from_interval({months, days, usec}), exact, infinite, months != 0,
                    false);
+    const Wide wait = (Wide{months} * 30 + days) * day + usec;
+    check_duration(timeout_from_interval({months, days, usec}), wait > longest ? longest : wait,
+                   false, false, false);
 }
 
 // An available lease can be taken, and gets a later tenure than the one before.
 void fuzz_grant(Source &source, const Row *row, Usec now, Usec ttl) {
-    const std::optional<Usec> expiry = instant_after(now, ttl);
-    const std::optional<std::int64_t> token = least_next_token(row);
+    const std::optional<Usec> expiry = timestamp_after(now, ttl);
+    const std::optional<std::int64_t> token = min_next_token(row);
     check(expiry.has_value() == (Wide{now} + ttl < timestamp_end));
     check(token || row->token == std::numeric_limits<std::int64_t>::max());
     if (!expiry || !token)
         return;
     const std::string_view owner = source.text();
-    const Row next = granted(row, {owner, source.text(), ttl, *expiry, *token, now});
+    const Row next = row_after_grant(row, {owner, source.text(), ttl, *expiry, *token, now});
     check(state_at(&next, now) == State::held && state_at(&next, *expiry) == State::available);
     check(claim_status_at(&next, {owner, *token, true}, now) == ClaimStatus::holder);
     check(row == nullptr || next.token > row->token);
@@ -127,20 +128,20 @@ void fuzz_grant(Source &source, const Row *row, Usec now, Usec ttl) {
 
 // The steps that a holder may take.
 void fuzz_holder(Source &source, const Row &row, Usec now, Usec ttl) {
-    if (const std::optional<Usec> expiry = instant_after(now, ttl)) {
-        const Row next = extended(row, ttl, *expiry, now);
+    if (const std::optional<Usec> expiry = timestamp_after(now, ttl)) {
+        const Row next = row_after_extension(row, ttl, *expiry, now);
         check(state_at(&next, now) == State::held && next.token == row.token);
         check(!row.min_margin || *next.min_margin <= *row.min_margin);
     }
     const std::optional<Usec> keep =
         source.maybe([&] { return source.bytes.ConsumeIntegralInRange<Usec>(0, longest); });
     if (const std::optional<Usec> free = available_after_release(row, keep, now)) {
-        const Row next = ended(row, TenureEnd::released, *free);
+        const Row next = row_after_end(row, TenureEnd::released, *free);
         check(*free >= now && state_at(&next, *free) == State::available);
         check(*free == now || state_at(&next, now) == State::cooling);
         check(next.last_owner == row.owner && next.token == row.token);
     }
-    const Row next = attached(row, source.bytes.ConsumeIntegral<std::int32_t>(), now);
+    const Row next = row_after_attach(row, source.bytes.ConsumeIntegral<std::int32_t>(), now);
     check(state_at(&next, now) == State::held);
     check(keeper_action(next, false, now) == KeeperAction::release);
     const KeeperAction action = keeper_action(next, true, now);
@@ -148,7 +149,7 @@ void fuzz_holder(Source &source, const Row &row, Usec now, Usec ttl) {
     const std::optional<Usec> due = renewal_due_at(next);
     check(due ? *due <= *row.expiry && (*due > now || action == KeeperAction::renew)
               : action == KeeperAction::none);
-    check(!detached(next).session_pid);
+    check(!row_after_detach(next).session_pid);
 }
 
 } // namespace
@@ -165,7 +166,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t *data, std::size_t size
     const ClaimStatus claim_status = claim_status_at(&row, claim, now);
     check((state == State::held) == (row.owner && row.expiry && *row.expiry > now));
     check(claim_status != ClaimStatus::holder ||
-          (state == State::held && claim.entitled && *row.owner == claim.owner &&
+          (state == State::held && claim.has_role && *row.owner == claim.owner &&
            claim.token.value_or(row.token) == row.token));
     check(claim_status_at(nullptr, claim, now) == ClaimStatus::not_held);
 
@@ -175,7 +176,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t *data, std::size_t size
     if (claim_status == ClaimStatus::holder)
         fuzz_holder(source, row, now, ttl);
     if (state != State::available) {
-        const Row broken = ended(row, TenureEnd::broken, now);
+        const Row broken = row_after_end(row, TenureEnd::broken, now);
         check(state_at(&broken, now) == State::available && broken.token == row.token);
     } else {
         check(keeper_action(row, true, now) == KeeperAction::detach);

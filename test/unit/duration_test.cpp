@@ -24,13 +24,14 @@ constexpr Usec usec_min = std::numeric_limits<Usec>::min();
 constexpr std::int32_t whole_days = 106751991;
 constexpr Usec beside_whole_days = 14454775807;
 
-static_assert(noexcept(ttl_from(IntervalFields{})) &&noexcept(keep_from(IntervalFields{})));
+static_assert(noexcept(ttl_from_interval(IntervalFields{})) &&noexcept(
+    duration_from_interval(IntervalFields{})));
 
 void check_duration(IntervalFields fields, Usec usec) {
     BOOST_TEST_CONTEXT(fields.months << " months, " << fields.days << " days, " << fields.usec
                                      << " usec") {
-        const Duration ttl = ttl_from(fields);
-        const Duration keep = keep_from(fields);
+        const Duration ttl = ttl_from_interval(fields);
+        const Duration keep = duration_from_interval(fields);
         BOOST_TEST(keep.error == DurationError::none);
         BOOST_TEST(keep.usec == usec);
         BOOST_TEST(ttl.error == (usec == 0 ? DurationError::zero : DurationError::none));
@@ -41,8 +42,8 @@ void check_duration(IntervalFields fields, Usec usec) {
 void check_refused(IntervalFields fields, DurationError why) {
     BOOST_TEST_CONTEXT(fields.months << " months, " << fields.days << " days, " << fields.usec
                                      << " usec") {
-        BOOST_TEST(ttl_from(fields).error == why);
-        BOOST_TEST(keep_from(fields).error == why);
+        BOOST_TEST(ttl_from_interval(fields).error == why);
+        BOOST_TEST(duration_from_interval(fields).error == why);
     }
 }
 
@@ -175,7 +176,7 @@ BOOST_AUTO_TEST_CASE(a_day_is_24_hours_everywhere) {
         tzset();
         BOOST_TEST_CONTEXT(zone) {
             for (std::int32_t days = 0; days <= 366; ++days)
-                BOOST_TEST(keep_from({0, days, 0}).usec == days * 86400000000);
+                BOOST_TEST(duration_from_interval({0, days, 0}).usec == days * 86400000000);
         }
     }
     if (before == nullptr)
@@ -203,7 +204,7 @@ BOOST_AUTO_TEST_CASE(any_days_and_microseconds) {
                                              static_cast<std::uint32_t>(random() % 7 - 3));
 
         const Duration should = keep_by_seconds(days, usec);
-        const Duration is = keep_from({0, days, usec});
+        const Duration is = duration_from_interval({0, days, usec});
         const bool same = is.error == should.error &&
                           (should.error != DurationError::none || is.usec == should.usec);
         if (!same && ++wrong == 1)

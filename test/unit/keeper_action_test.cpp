@@ -64,7 +64,7 @@ BOOST_AUTO_TEST_CASE(session_has_ended) {
 }
 
 BOOST_AUTO_TEST_CASE(released_and_broken) {
-    const Row row = ended(attached_row(), TenureEnd::released, due);
+    const Row row = row_after_end(attached_row(), TenureEnd::released, due);
     BOOST_TEST(!row.session_pid.has_value());
     BOOST_TEST(!row.session_start.has_value());
     // A session was set manually in a cooling or free row.
@@ -123,19 +123,19 @@ BOOST_AUTO_TEST_CASE(rounds_in_time_lose_nothing) {
             if (now < *row.expiry)
                 BOOST_TEST(keeper_action(row, true, now) == KeeperAction::renew);
             BOOST_TEST((now < *row.expiry || length < 7));
-            row = extended(row, length, now + length, now);
+            row = row_after_extension(row, length, now + length, now);
         }
     }
 }
 
 BOOST_AUTO_TEST_CASE(attached_and_detached) {
-    Row row = attached(detached(attached_row()), 1, 2);
+    Row row = row_after_attach(row_after_detach(attached_row()), 1, 2);
     BOOST_TEST(*row.session_pid == 1);
     BOOST_TEST(*row.session_start == 2);
     BOOST_TEST(*row.expiry == expiry);
-    row = extended(row, 2 * ttl, expiry + ttl, due);
+    row = row_after_extension(row, 2 * ttl, expiry + ttl, due);
     BOOST_TEST(*row.session_pid == 1);
-    row = granted(&row, {"bob", "ops", ttl, expiry + 2 * ttl, 99, expiry + ttl});
+    row = row_after_grant(&row, {"bob", "ops", ttl, expiry + 2 * ttl, 99, expiry + ttl});
     BOOST_TEST(!row.session_pid.has_value());
     BOOST_TEST(!row.session_start.has_value());
 }

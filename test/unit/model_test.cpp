@@ -26,7 +26,7 @@ struct Server {
     const Row *found() const { return row ? &*row : nullptr; }
 
     static Claim claim(const Asking &asking) {
-        return {owner_names[asking.who], asking.token, asking.entitled};
+        return {owner_names[asking.who], asking.token, asking.has_role};
     }
 
     bool is_holder(const Asking &asking, Usec now) const {
@@ -37,29 +37,29 @@ struct Server {
         const bool free = state_at(found(), now) == State::available;
         if (!free && !is_holder(asking, now))
             return Answer::no;
-        const std::optional<Usec> expiry = instant_after(now, ttl);
+        const std::optional<Usec> expiry = timestamp_after(now, ttl);
         if (!expiry)
             return Answer::error;
         if (!free) {
-            row = extended(*row, ttl, *expiry, now);
+            row = row_after_extension(*row, ttl, *expiry, now);
             return Answer::yes;
         }
-        const std::optional<std::int64_t> least = least_next_token(found());
+        const std::optional<std::int64_t> least = min_next_token(found());
         if (!least || sequence == last_token)
             return Answer::error;
         sequence = std::max(sequence + 1, *least);
-        row = granted(found(), {owner_names[asking.who], role_names[asking.who], ttl, *expiry,
-                                sequence, now});
+        row = row_after_grant(found(), {owner_names[asking.who], role_names[asking.who], ttl,
+                                        *expiry, sequence, now});
         return Answer::yes;
     }
 
     Answer renew(const Asking &asking, Usec ttl, Usec now) {
         if (!is_holder(asking, now))
             return Answer::no;
-        const std::optional<Usec> expiry = instant_after(now, ttl);
+        const std::optional<Usec> expiry = timestamp_after(now, ttl);
         if (!expiry)
             return Answer::error;
-        row = extended(*row, ttl, *expiry, now);
+        row = row_after_extension(*row, ttl, *expiry, now);
         return Answer::yes;
     }
 
@@ -69,14 +69,14 @@ struct Server {
         const std::optional<Usec> free_from = available_after_release(*row, keep, now);
         if (!free_from)
             return Answer::error;
-        row = ended(*row, TenureEnd::released, *free_from);
+        row = row_after_end(*row, TenureEnd::released, *free_from);
         return Answer::yes;
     }
 
     Answer break_(Usec now) {
         if (state_at(found(), now) == State::available)
             return Answer::no;
-        row = ended(*row, TenureEnd::broken, now);
+        row = row_after_end(*row, TenureEnd::broken, now);
         return Answer::yes;
     }
 };

@@ -21,7 +21,7 @@ enum class Answer { no, yes, error };
 struct Asking {
     int who;
     std::optional<std::int64_t> token;
-    bool entitled;
+    bool has_role;
 };
 
 // The owner that holds the lease, and the time from which another owner may take it. Columns that
@@ -50,7 +50,7 @@ struct Reference {
             return ClaimStatus::not_held;
         if (!same_owner)
             return ClaimStatus::held_by_other;
-        if (!asking.entitled)
+        if (!asking.has_role)
             return ClaimStatus::other_role;
         return same_token ? ClaimStatus::holder : ClaimStatus::other_tenure;
     }
@@ -66,7 +66,7 @@ struct Reference {
 
     Answer try_(const Asking &asking, Usec ttl, Usec now) {
         if (shut(now))
-            return renew({asking.who, std::nullopt, asking.entitled}, ttl, now);
+            return renew({asking.who, std::nullopt, asking.has_role}, ttl, now);
         if (!fits(now, ttl) || drawn == last_token || (exists && told.token == last_token))
             return Answer::error;
         if (exists && closed && in != nobody) {

@@ -9,7 +9,7 @@ using namespace lease;
 namespace {
 
 Row granted_to_bob(const Row *row, Usec at) {
-    return granted(row, {"bob", "ops", 600, at + 600, 99, at});
+    return row_after_grant(row, {"bob", "ops", 600, at + 600, 99, at});
 }
 
 } // namespace
@@ -66,8 +66,8 @@ BOOST_AUTO_TEST_CASE(grant_to_the_owner_that_expired) {
     should.takeovers = 5;
     should.last_owner = "alice";
     should.last_end = TenureEnd::expired;
-    BOOST_TEST(
-        differences(granted(&row, {"alice", "ops", 600, expiry + 600, 99, expiry}), should) == "");
+    BOOST_TEST(differences(row_after_grant(&row, {"alice", "ops", 600, expiry + 600, 99, expiry}),
+                           should) == "");
 }
 
 BOOST_AUTO_TEST_CASE(grant_after_a_release_is_no_takeover) {
@@ -119,7 +119,7 @@ BOOST_AUTO_TEST_CASE(extension) {
         should.renewed_at = now;
         should.ttl = 600;
         should.min_margin = expiry - now;
-        BOOST_TEST(differences(extended(row, 600, now + 600, now), should) == "");
+        BOOST_TEST(differences(row_after_extension(row, 600, now + 600, now), should) == "");
     }
 }
 
@@ -127,7 +127,7 @@ BOOST_AUTO_TEST_CASE(extension_keeps_the_least_margin) {
     const auto margin = [](std::optional<Usec> before, std::optional<Usec> end, Usec at) {
         Row row = with_expiry(held_row(), end);
         row.min_margin = before;
-        return told(extended(row, 600, at + 600, at).min_margin);
+        return told(row_after_extension(row, 600, at + 600, at).min_margin);
     };
     BOOST_TEST(margin(std::nullopt, expiry, expiry - 1) == "1");
     BOOST_TEST(margin(std::nullopt, expiry, acquired) == "4000");
@@ -148,7 +148,7 @@ BOOST_AUTO_TEST_CASE(extension_keeps_the_least_margin) {
 
 // The last ttl of the holder counts, so a shorter ttl leads to an earlier expiry.
 BOOST_AUTO_TEST_CASE(extension_may_shorten) {
-    BOOST_TEST(told(extended(held_row(), 1, now + 1, now).expiry) == told(now + 1));
+    BOOST_TEST(told(row_after_extension(held_row(), 1, now + 1, now).expiry) == told(now + 1));
 }
 
 BOOST_AUTO_TEST_CASE(end_of_a_tenure) {
@@ -162,7 +162,7 @@ BOOST_AUTO_TEST_CASE(end_of_a_tenure) {
             should.session_start.reset();
             should.last_owner = "alice";
             should.last_end = how;
-            const Row next = ended(row, how, free_from);
+            const Row next = row_after_end(row, how, free_from);
             BOOST_TEST(differences(next, should) == "");
             BOOST_TEST(state_at(&next, free_from) == State::available);
             BOOST_TEST(state_at(&next, free_from - 1) == State::cooling);
@@ -173,7 +173,8 @@ BOOST_AUTO_TEST_CASE(end_of_a_tenure) {
 // No tenure ends here, so the row keeps the end of the last one.
 BOOST_AUTO_TEST_CASE(end_of_a_cooling_time) {
     const Row row = cooling_row();
-    BOOST_TEST(differences(ended(row, TenureEnd::broken, now), with_expiry(row, now)) == "");
+    BOOST_TEST(differences(row_after_end(row, TenureEnd::broken, now), with_expiry(row, now)) ==
+               "");
 }
 
 BOOST_AUTO_TEST_CASE(keep_counts_from_the_grant) {
@@ -207,14 +208,14 @@ BOOST_AUTO_TEST_CASE(keep_counts_from_the_grant) {
 }
 
 BOOST_AUTO_TEST_CASE(a_tenure_that_was_taken_from_its_session_must_not_come_back) {
-    const Row row = attached(held_row(), 7, 50);
-    const Row released = ended(row, TenureEnd::released, 200);
-    const Row taken = taken_from_session(row, 200);
+    const Row row = row_after_attach(held_row(), 7, 50);
+    const Row released = row_after_end(row, TenureEnd::released, 200);
+    const Row taken = row_after_async_release(row, 200);
     BOOST_TEST((state_at(&taken, 200) == State::available));
     BOOST_TEST(!taken.session_pid.has_value());
-    BOOST_TEST(!ends_by(&taken, timestamp_end));
-    BOOST_TEST(ends_by(&released, timestamp_end));
-    BOOST_TEST(ends_by(&row, timestamp_end));
+    BOOST_TEST(!surely_expires_by(&taken, timestamp_end));
+    BOOST_TEST(surely_expires_by(&released, timestamp_end));
+    BOOST_TEST(surely_expires_by(&row, timestamp_end));
 }
 
 BOOST_AUTO_TEST_SUITE_END()
@@ -223,18 +224,18 @@ BOOST_AUTO_TEST_SUITE(loss)
 
 BOOST_AUTO_TEST_CASE(a_crash_may_undo_the_end_of_a_tenure) {
     // Renewed at 2000 for 3100
-    const Row released = ended(held_row(), TenureEnd::released, 2500);
-    BOOST_TEST(ends_by(&released, 5100));
-    BOOST_TEST(!ends_by(&released, 5099));
-    BOOST_TEST(ends_by(nullptr, before_all_time));
+    const Row released = row_after_end(held_row(), TenureEnd::released, 2500);
+    BOOST_TEST(surely_expires_by(&released, 5100));
+    BOOST_TEST(!surely_expires_by(&released, 5099));
+    BOOST_TEST(surely_expires_by(nullptr, before_all_time));
 
     const Row infinite = with_expiry(held_row(), after_all_time);
-    BOOST_TEST(!ends_by(&infinite, 5100));
+    BOOST_TEST(!surely_expires_by(&infinite, 5100));
     Row inserted_manually;
-    BOOST_TEST(!ends_by(&inserted_manually, 5100));
+    BOOST_TEST(!surely_expires_by(&inserted_manually, 5100));
     inserted_manually.renewed_at = after_all_time;
     inserted_manually.ttl = 1;
-    BOOST_TEST(!ends_by(&inserted_manually, 5100));
+    BOOST_TEST(!surely_expires_by(&inserted_manually, 5100));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

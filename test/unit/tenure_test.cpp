@@ -20,9 +20,10 @@ constexpr std::optional<std::int64_t> no_token;
 
 static_assert(std::is_trivially_copyable_v<Row> && std::is_trivially_copyable_v<Claim>);
 static_assert(noexcept(state_at(nullptr, 0)) &&noexcept(claim_status_at(nullptr, Claim{}, 0)));
-static_assert(noexcept(instant_after(0, 0)) &&noexcept(least_next_token(nullptr)));
-static_assert(noexcept(granted(nullptr, {{}, {}, 0, 0, 0, 0})));
-static_assert(noexcept(extended(Row{}, 0, 0, 0)) &&noexcept(ended(Row{}, TenureEnd::broken, 0)));
+static_assert(noexcept(timestamp_after(0, 0)) &&noexcept(min_next_token(nullptr)));
+static_assert(noexcept(row_after_grant(nullptr, {{}, {}, 0, 0, 0, 0})));
+static_assert(noexcept(row_after_extension(Row{}, 0, 0, 0)) &&noexcept(
+    row_after_end(Row{}, TenureEnd::broken, 0)));
 static_assert(noexcept(available_after_release(Row{}, {}, 0)));
 
 BOOST_AUTO_TEST_SUITE(state)
@@ -199,7 +200,7 @@ BOOST_AUTO_TEST_SUITE_END()
 BOOST_AUTO_TEST_SUITE(instants_and_tokens)
 
 BOOST_AUTO_TEST_CASE(instant_after_borders) {
-    const auto at = [](Usec from, Usec length) { return told(instant_after(from, length)); };
+    const auto at = [](Usec from, Usec length) { return told(timestamp_after(from, length)); };
     BOOST_TEST(at(now, 0) == told(now));
     BOOST_TEST(at(now, 1) == told(now + 1));
     BOOST_TEST(at(-5000, 4000) == "-1000");
@@ -228,9 +229,9 @@ BOOST_AUTO_TEST_CASE(least_next_tokens) {
     const auto after = [](std::int64_t token) {
         Row row = held_row();
         row.token = token;
-        return told(least_next_token(&row));
+        return told(min_next_token(&row));
     };
-    BOOST_TEST(told(least_next_token(nullptr)) == "1");
+    BOOST_TEST(told(min_next_token(nullptr)) == "1");
     BOOST_TEST(after(70) == "71");
     BOOST_TEST(after(0) == "1");
     BOOST_TEST(after(-1) == "0");
