@@ -20,7 +20,8 @@ bool is_infinite(IntervalFields fields) noexcept {
 Duration days_plus_usec(std::int64_t whole_days, Usec usec) noexcept {
     if (whole_days == 0 && usec >= 0) // most intervals need no division
         return {usec, DurationError::none};
-    // Makes the rest non-negative, so that the number of days has the sign of the whole interval.
+    // The two fields can have opposite signs. Normalize to 0 <= rest < 1 day, so that `days` has
+    // the sign of the whole interval.
     Usec days = whole_days + usec / usec_per_day;
     Usec rest = usec % usec_per_day;
     if (rest < 0) {

@@ -7,10 +7,10 @@
 
 namespace lease {
 
-// Microseconds: a length of time, or a time as the server's timestamps have it.
+// Microseconds: either a duration, or a point in time with the epoch of TimestampTz.
 using Usec = std::int64_t;
 
-// The fields of an interval, as the server stores them.
+// Mirrors PostgreSQL's Interval, because core/ includes no server headers.
 struct IntervalFields {
     std::int32_t months;
     std::int32_t days;
@@ -31,14 +31,14 @@ struct Duration {
     DurationError error;
 };
 
-// Returns a time to live, which must be greater than zero.
+// Converts a TTL, which must be finite, greater than zero, and without months.
 Duration ttl_from_interval(IntervalFields fields) noexcept;
 
-// Returns the minimum time between a grant and the next one: zero or more.
+// Like ttl_from_interval(), but also accepts zero.
 Duration duration_from_interval(IntervalFields fields) noexcept;
 
-// Returns a waiting or idle time: zero or more. A month has 30 days. An interval that is too long
-// becomes the longest possible time.
+// Converts a timeout or an idle time, which must not be negative. Unlike the functions above, this
+// counts a month as 30 days, and saturates on overflow.
 Duration timeout_from_interval(IntervalFields fields) noexcept;
 
 } // namespace lease

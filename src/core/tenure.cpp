@@ -5,7 +5,7 @@
 
 namespace lease {
 
-// The server may leave the functions that use these objects by longjmp.
+// ereport(ERROR) uses longjmp, which skips destructors.
 static_assert(std::is_trivially_destructible_v<Row>);
 static_assert(std::is_trivially_destructible_v<Claim>);
 static_assert(std::is_trivially_destructible_v<Tenure>);
@@ -54,6 +54,7 @@ bool surely_expires_by(const Row *row, Usec instant) noexcept {
     const bool released_by_keeper = !row->owner && row->session_start;
     if (released_by_keeper || !row->renewed_at || !row->ttl || row->expiry > instant)
         return false;
+    // A release overwrites the expiry, so reconstruct the one that a crash would bring back.
     const std::optional<Usec> expiry = timestamp_after(*row->renewed_at, *row->ttl);
     return expiry && *expiry <= instant;
 }
@@ -92,7 +93,7 @@ Row row_after_grant(const Row *row, const Tenure &tenure) noexcept {
 
 Row row_after_extension(const Row &row, Usec ttl, Usec expiry, Usec now) noexcept {
     Row next = row;
-    // An expiry that was set manually may give a margin that is infinite or does not fit.
+    // A manually edited expiry can be infinite, or make the subtraction overflow.
     Usec margin = 0;
     if (*row.expiry < timestamp_end && !__builtin_sub_overflow(*row.expiry, now, &margin) &&
         (!row.min_margin || margin < *row.min_margin))
@@ -147,7 +148,7 @@ KeeperAction keeper_action(const Row &row, bool session_is_alive, Usec now) noex
         return KeeperAction::detach;
     if (!session_is_alive)
         return KeeperAction::release;
-    // Renewing a little early combines renewals, so that the keeper needs fewer rounds.
+    // Renew up to 5% of the TTL early, so that one wake-up of the keeper serves more leases.
     const std::optional<Usec> due = renewal_due_at(row);
     return due && *due - *row.ttl / 20 <= now ? KeeperAction::renew : KeeperAction::none;
 }

@@ -1,6 +1,6 @@
-// The function lease_activity: which sessions use a lease or wait for it, for the view
-// lease_waiters. The lock manager has only the digests of names. So the function scans the table
-// for the names, unless no lease is in use.
+// Implements lease_activity(), which lists the backends that lock or await each lease for the view
+// lease_waiters. Lock tags contain only hashes, so we recover the names by scanning dist_lock,
+// unless the lock table shows that no lease is in use.
 
 #include "locks/gate.hpp"
 #include "storage/row_lock.hpp"
@@ -15,7 +15,7 @@ namespace lease {
 
 namespace {
 
-// A lock of the extension in the lock manager, or a transaction that has locked or changed a row.
+// One result row: either one of our heavyweight locks, or a transaction's lock on a lease's row.
 struct Activity {
     LOCKTAG tag;
     const char *kind;
@@ -44,15 +44,15 @@ const char *kind_of(const LockInstanceData &lock) {
     return exclusive ? "busy" : "fence";
 }
 
-// Returns true for a lock on the table in any mode except that of readers.
+// Any transaction with a row lock also holds a table lock stronger than AccessShareLock.
 bool may_lock_rows(const LockInstanceData &lock, Oid table) {
     return lock.locktag.locktag_type == LOCKTAG_RELATION &&
            lock.locktag.locktag_field1 == MyDatabaseId && lock.locktag.locktag_field2 == table &&
            (lock.holdMask & ~LOCKBIT_ON(AccessShareLock));
 }
 
-// Returns true for the first session in a queue if it waits for the gate. The view shows this
-// session because of its place in the queue.
+// Returns true for a gate request by the head of a queue, which is already listed for its queue
+// lock.
 bool duplicates_queue_entry(const ActivityList &activities, const Activity &activity) {
     if (activity.waits_since == 0 || lease_lock_of(activity.tag) != LeaseLock::gate)
         return false;
@@ -80,7 +80,7 @@ ActivityList read_lock_table(Oid table) {
     return found;
 }
 
-// Adds a row to the result.
+// A `name` of 0 is emitted as NULL.
 void emit_activity(ReturnSetInfo *result, Datum name, const Activity &activity) {
     Datum values[4] = {name, Int32GetDatum(activity.pid), CStringGetTextDatum(activity.kind),
                        TimestampTzGetDatum(activity.waits_since)};
@@ -104,8 +104,7 @@ void emit_row_locker(ReturnSetInfo *result, const ActivityList &activities, cons
         emit_activity(result, name, {gate, "busy", pid, 0, true});
 }
 
-// Adds the sessions that use the lease of this row. A renewal takes no gate, so its transaction is
-// found by the row.
+// Emits the activity for one tuple. A renewal takes no gate, so it shows only in the tuple header.
 void emit_lease_activity(ReturnSetInfo *result, Table &table, ActivityList &activities,
                          HeapTuple tuple, Buffer buffer) {
     allocate_values(table);
@@ -124,9 +123,9 @@ void emit_lease_activity(ReturnSetInfo *result, Table &table, ActivityList &acti
     }
     LeaseTuple lease{&table, {}, buffer, *tuple};
     const Lockers lockers = lockers_of(lease);
-    // The scan sees both versions of a row that another transaction changes. The old version shows
-    // that transaction. Of a row that this transaction has changed, the scan sees only the new
-    // version.
+    // For another transaction's update, the dirty scan sees both versions, and we report the old
+    // one's xmax. For our own update or anyone's insert, it sees only the new one, so we report
+    // xmin.
     const TransactionId xmin = HeapTupleHeaderGetXmin(tuple->t_data);
     const bool ours = TransactionIdIsCurrentTransactionId(xmin);
     for (int i = 0; i < lockers.count; i++) {

@@ -1,6 +1,9 @@
-// The functions that do the calls of several owners in one statement, and answer each of them.
-// Invariant: none of them waits for a gate or a row, so the names need no order. The answer NULL
-// means that the call has left this lease as it was.
+// SQL entry points that batch independent calls, each with its own owner, and return an array of
+// their results.
+//
+// Invariant: they never wait for a gate or a row lock, which would stall the leases that they have
+// already locked. The names therefore need no sorting. A NULL result means that the entry was
+// skipped, and its lease is unchanged.
 
 #include "entry/arguments.hpp"
 #include "entry/open_for_writing.hpp"
@@ -21,7 +24,7 @@ namespace lease {
 
 namespace {
 
-// The result of a call. Each answer is NULL at first.
+// The result array, initially all NULL.
 struct Results {
     int count;
     Datum *values;
@@ -48,11 +51,11 @@ struct Results {
 };
 static_assert(std::is_trivially_destructible_v<Results>);
 
-// The arguments of lease_try_each() and lease_release_each(), which have the same length.
+// The parallel arrays of lease_try_each() and lease_release_each().
 struct Batch {
     Elements names;
     Elements owners;
-    Elements intervals;
+    Elements intervals; // TTLs or `keep` times
 };
 
 Batch batch_arguments(FunctionCallInfo fcinfo, const char *intervals) {
@@ -88,7 +91,7 @@ Results results_of(const TryBatch &tries, int size) {
 
 Results release_each(Table &table, const Batch &batch) {
     const Results results(batch.names.count);
-    // A 32-bit server allocates these, so they must not be made in the memory of one name.
+    // On 32-bit builds, Int64GetDatum() allocates, so call it outside the per-name memory context.
     const Datum released = Int64GetDatum(1);
     const Datum not_held = Int64GetDatum(0);
     for_each_name({results.count, nullptr}, [&](int index) {
@@ -105,7 +108,7 @@ Results release_each(Table &table, const Batch &batch) {
     return results;
 }
 
-// The arguments of lease_renew_each(), which have the same length.
+// The parallel arrays of lease_renew_each().
 struct Renewals {
     Names names;
     Names owners;
@@ -127,7 +130,7 @@ void warn_of_refused_ttl(std::string_view name) {
                               "years, and does not exceed \"lease.max_ttl\".")));
 }
 
-// Warns of the first refused ttl only, because clients repeat the call.
+// Warns only about the first invalid TTL, because clients repeat this call.
 Results renew_each(Table &table, const Renewals &renewals) {
     const Results results(renewals.names.count);
     bool has_warned = false;

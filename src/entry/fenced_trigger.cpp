@@ -1,5 +1,5 @@
-// The trigger lease_fenced. It refuses writes to a table unless their transaction has passed a
-// fence.
+// The trigger function lease_fenced(), which rejects writes to a user's table unless the
+// transaction has called lease_fence().
 
 #include "lease/fence.hpp"
 
@@ -24,7 +24,7 @@ const TriggerData *trigger_data(FunctionCallInfo fcinfo) {
         ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
                         errmsg("trigger \"%s\" must name one lease", data->tg_trigger->tgname),
                         errhint("Use EXECUTE FUNCTION lease_fenced('lease_name').")));
-    // The server would report the write as done, no matter what such a trigger returns.
+    // An INSTEAD OF trigger replaces the write, so the statement would succeed without writing.
     if (TRIGGER_FIRED_INSTEAD(data->tg_event))
         ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
                         errmsg("trigger \"%s\" must not be an INSTEAD OF trigger",
@@ -59,7 +59,7 @@ void require_fence(const TriggerData *data) {
              errhint("Call lease_fence() with the current token first, in the same transaction.")));
 }
 
-// Returns the result of a trigger that changes nothing.
+// Returns the trigger result that lets the write proceed unmodified.
 HeapTuple unchanged_row(const TriggerData *data) {
     if (TRIGGER_FIRED_FOR_STATEMENT(data->tg_event) || TRIGGER_FIRED_AFTER(data->tg_event))
         return nullptr;

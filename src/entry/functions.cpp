@@ -1,5 +1,5 @@
-// The functions that SELECT calls for one lease. Each one reads its arguments, calls one operation
-// and returns the result.
+// SQL entry points of the basic functions. Each reads its arguments, calls one operation, and
+// returns the result. doc/reference.md describes their behavior.
 
 #include "entry/arguments.hpp"
 #include "entry/open_for_writing.hpp"
@@ -56,7 +56,7 @@ Datum lease_renew(PG_FUNCTION_ARGS) {
     PG_RETURN_BOOL(renewed);
 }
 
-// Also runs lease_release_nowait().
+// Also implements lease_release_nowait(), whose SQL definition sets a short lock_timeout.
 Datum lease_release(PG_FUNCTION_ARGS) {
     require_execute_on_release(fcinfo->flinfo->fn_oid);
     const std::string_view name = text_argument(fcinfo, 0, "name");
@@ -87,7 +87,7 @@ Datum lease_fence(PG_FUNCTION_ARGS) {
     const std::string_view name = text_argument(fcinfo, 0, "name");
     const std::int64_t token = required_token_argument(fcinfo, 1);
 
-    // A standby cannot take the lock of the gate. A parallel worker would release it too early.
+    // A standby cannot lock the primary's gate, and a parallel worker would release it too early.
     PreventCommandDuringRecovery("lease_fence()");
     PreventCommandIfParallelMode("lease_fence()");
     Table table = open_table(fcinfo->flinfo->fn_oid, AccessShareLock);
@@ -101,8 +101,7 @@ Datum lease_attach(PG_FUNCTION_ARGS) {
     const Claim claim{text_argument(fcinfo, 1, "owner"), std::nullopt};
 
     Table table = open_for_writing(fcinfo, "lease_attach()");
-    // Raises an error if the index was dropped. The keeper finds attached leases through this
-    // index.
+    // Fail now if the index was dropped, because the keeper needs it to find attached leases.
     index_close(open_session_index(table), AccessShareLock);
     const bool attached = attach_lease(table, fcinfo->flinfo->fn_oid, name, claim);
     close_table(table);

@@ -1,4 +1,4 @@
-// The functions that SELECT calls for several leases of one owner.
+// SQL entry points that work on several leases of one owner, without queueing.
 
 #include "entry/arguments.hpp"
 #include "entry/open_for_writing.hpp"
@@ -20,12 +20,13 @@ namespace lease {
 
 namespace {
 
-// Tries the available leases until it gets one, and returns its position. The start depends on the
-// owner, so that owners do not all compete for the first lease. `request` has no name.
+// Returns the index of the first available lease that it acquires, or -1. The starting point
+// depends on the owner, so that owners do not all compete for the same lease. request.name is
+// ignored.
 int try_available(Table &table, const Names &names, const bool *available, Request request,
                   PurgeWait &purge_wait) {
     const std::string_view owner = request.claim.owner;
-    // With 32 bits, `start + i` could wrap around, which would skip some positions.
+    // With 32 bits, `start + i` could wrap around and skip some names.
     const int64 start = hash_bytes((const unsigned char *)owner.data(), (int)owner.size());
     for (int i = 0; i < names.count; i++) {
         const int index = (int)((start + i) % names.count);
@@ -36,9 +37,8 @@ int try_available(Table &table, const Names &names, const bool *available, Reque
     return -1;
 }
 
-// Returns the position of the lease that was granted or extended, or -1. Prefers a lease that the
-// owner already holds, then one that is available. Waits for a purge only if there is no other
-// lease.
+// Returns the index of the lease that was granted or renewed, or -1. Prefers one that the owner
+// already holds, and waits for a purge only as a last resort.
 int try_any(Table &table, const Names &names, Request request) {
     auto *available = (bool *)palloc0(names.count * sizeof(bool));
     PurgeWait without_waiting = {0, false};
@@ -58,7 +58,7 @@ int try_any(Table &table, const Names &names, Request request) {
     return try_available(table, names, available, request, purge_wait);
 }
 
-// Renews each lease that the claimant holds, and returns the names of these leases.
+// Renews in name order to avoid deadlocks, but returns the renewed names in the caller's order.
 Names renew_all(Table &table, const Names &given, Request request) {
     const SortedNames sorted = sort_names(given);
     auto *is_renewed = (bool *)palloc(sorted.names.count * sizeof(bool));
@@ -73,7 +73,7 @@ Names renew_all(Table &table, const Names &given, Request request) {
         bool &is_unreported = is_renewed[sorted.indexes[i]];
         if (is_unreported)
             result.names[result.count++] = given.names[i];
-        is_unreported = false; // each name once
+        is_unreported = false; // report a duplicate name only once
     }
     return result;
 }

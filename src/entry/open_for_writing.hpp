@@ -1,4 +1,4 @@
-// Opens the table for a function that may write.
+// The common start of SQL functions that may write.
 #ifndef LEASE_ENTRY_OPEN_FOR_WRITING_HPP
 #define LEASE_ENTRY_OPEN_FOR_WRITING_HPP
 
@@ -6,8 +6,8 @@
 
 namespace lease {
 
-// Raises an error in a read-only transaction and in a parallel query, even if this call would not
-// write. `lock` is AccessShareLock for a try, which mostly only reads.
+// Rejects read-only transactions and parallel mode, even if this call would end up not writing.
+// Callers such as lease_try(), which mostly only read, pass AccessShareLock.
 inline Table open_for_writing(FunctionCallInfo fcinfo, const char *function,
                               LOCKMODE lock = RowExclusiveLock) {
     PreventCommandIfReadOnly(function);

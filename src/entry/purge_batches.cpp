@@ -1,5 +1,5 @@
-// The procedure lease_purge_batches. It commits after each batch, so that it locks a row for some
-// milliseconds only.
+// The procedure lease_purge_batches(). It commits after each batch, so that rows stay locked for
+// only milliseconds.
 
 #include "entry/arguments.hpp"
 #include "lease/purge.hpp"

@@ -1,5 +1,5 @@
-// The part of lease_purge_prefix() that deletes leases.
-// Invariant: the caller needs the right to call lease_purge_batches(), as for lease_purge_all().
+// The C helper that deletes leases for the SQL routine lease_purge_prefix().
+// Invariant: the user needs EXECUTE on lease_purge_batches(), as for lease_purge_all().
 
 #include "entry/arguments.hpp"
 #include "entry/open_for_writing.hpp"

@@ -1,4 +1,4 @@
-// The settings of the extension: lease.max_ttl, lease.keeper_databases and lease.recovery_grace.
+// The extension's GUCs.
 #ifndef LEASE_ENTRY_SETTINGS_HPP
 #define LEASE_ENTRY_SETTINGS_HPP
 
@@ -6,7 +6,7 @@
 
 namespace lease {
 
-// Defines the settings. Called once, when the library is loaded.
+// Called once, from _PG_init().
 void define_settings();
 
 // Returns lease.max_ttl in microseconds, or 0 for no limit. Errors: 42501 in a session whose

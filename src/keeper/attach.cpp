@@ -15,11 +15,10 @@ namespace lease {
 
 namespace {
 
-// The table whose keeper this session wakes when it ends. One variable is enough, because a session
-// has one database, and a database has one table of leases.
+// The table whose keeper to wake at backend exit. A database has only one dist_lock.
 Oid attached_table = InvalidOid;
 
-// Called after the server has released the locks of the session.
+// As an on_shmem_exit callback, this runs after our session lock has been released.
 void on_session_end(int, Datum) {
     wake_keeper_now(keeper_tag(attached_table));
 }
@@ -30,7 +29,7 @@ void wake_keeper_at_session_end(Oid table) {
     attached_table = table;
 }
 
-// Writes the row after attaching or detaching, and keeps count of this session's attached leases.
+// Writes the row. Any earlier attachment to this session ends, even if `next` attaches it again.
 bool write_attachment(LeaseTuple &lease, const Row &next) {
     const bool was_attached_here = is_attached_here(lease.row);
     const bool written = change_row(lease, next);
@@ -51,8 +50,8 @@ bool attach_lease(Table &table, Oid function, std::string_view name, const Claim
             return write_attachment(lease, row_attached_here(lease.row));
         });
     if (done) {
-        // Starts the keeper only after the change of the row. If the lease was attached to a
-        // session that has ended, a new keeper would release it.
+        // Start the keeper only after updating the row. If the row still named a dead session, a
+        // new keeper would release the lease.
         ensure_keeper(relation, function);
         hold_session_lock();
         wake_keeper_at_session_end(relation);

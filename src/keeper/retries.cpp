@@ -12,15 +12,16 @@ namespace {
 
 constexpr Usec min_backoff = 50000;
 constexpr Usec max_backoff = 2000000;
-constexpr Usec failure_retention = 60000000; // a lease without an action for so long is detached
+// A lease that has not been retried for this long is no longer attached.
+constexpr Usec failure_retention = 60000000;
 
 struct Failure {
-    char name[max_name_length]; // the key, filled up with zeros
+    char name[max_name_length]; // hash key, zero-padded
     Usec since;
     Usec retry;
 };
 
-HTAB *failures; // of this process; null until something fails
+HTAB *failures; // null until the first failure
 
 Failure *failure_of(std::string_view name, HASHACTION action) {
     if (failures == nullptr)
@@ -38,7 +39,7 @@ Failure *failure_of(std::string_view name, HASHACTION action) {
 
 Usec next_retry_time(Usec &since) {
     const Usec now = read_clock();
-    if (since == 0 || since > now) // the clock was set back
+    if (since == 0 || since > now) // first failure, or the clock was set back
         since = now;
     return now + Min(Max(now - since, min_backoff), max_backoff);
 }
@@ -76,7 +77,8 @@ std::optional<Usec> retry_time_of(std::string_view name, Usec now) {
     const Failure *failure = failure_of(name, HASH_FIND);
     if (failure == nullptr)
         return std::nullopt;
-    return failure->retry - now > max_backoff ? now : failure->retry; // the clock was set back
+    // A retry that is further away than the maximum backoff means that the clock was set back.
+    return failure->retry - now > max_backoff ? now : failure->retry;
 }
 
 } // namespace lease

@@ -1,6 +1,6 @@
-// Tells when the keeper repeats an action that has failed.
-// Invariant: an action that always fails is repeated and logged every few seconds. An action that
-// has failed once is repeated before a short tenure expires.
+// Exponential backoff for the keeper's errors.
+// Invariant: the first retry comes before a short TTL runs out, while a permanent failure is
+// retried and logged only every few seconds.
 #ifndef LEASE_KEEPER_RETRIES_HPP
 #define LEASE_KEEPER_RETRIES_HPP
 
@@ -10,17 +10,16 @@
 
 namespace lease {
 
-// Returns when to repeat an action that has just failed. `since` is the time of its first failure,
-// or 0.
+// Returns when to retry after a failure. `since` is the time of the first failure in the series,
+// and is set here if it is 0.
 Usec next_retry_time(Usec &since);
 
-// Stores the failed actions by the names of their leases. record_failure() returns when to repeat
-// the action.
+// Track the backoff of each lease. record_failure() returns when to retry.
 Usec record_failure(std::string_view name);
 void forget_failure(std::string_view name);
 void forget_old_failures();
 
-// Returns when to repeat the action for this lease, or nothing if the last action succeeded.
+// Returns nullopt if the lease has no recorded failure.
 std::optional<Usec> retry_time_of(std::string_view name, Usec now);
 
 } // namespace lease

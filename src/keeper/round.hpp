@@ -1,6 +1,8 @@
-// One round of the keeper: renews the leases that are due, and releases those whose sessions have
-// ended. Invariant: a round never waits for a lock. An error with one row does not stop the work on
-// others.
+// One round of the keeper. A first transaction scans the attached leases, and lists those to renew,
+// release or detach. Further transactions then recheck and update them in batches.
+//
+// Invariants: a round never waits for a lock, but leaves a locked lease or table to a later round.
+// A batch that fails is repeated row by row, so that one bad row cannot block the others.
 #ifndef LEASE_KEEPER_ROUND_HPP
 #define LEASE_KEEPER_ROUND_HPP
 
@@ -15,9 +17,8 @@ struct Round {
     Usec next;         // when the next round is due, if leases are attached
 };
 
-// Does a round, in several transactions. `function` is a function of the extension that has the
-// table. Leaves a locked row or table to the next round, which follows soon. Repeats failed actions
-// later (retries.hpp), and logs their errors. Errors: those that concern the whole table.
+// Call this outside a transaction. `function` is for open_table(). Errors on a single lease are
+// logged and retried later (see retries.hpp), and only those that affect the whole table propagate.
 Round do_keeper_round(Oid relation, Oid function);
 
 // Returns true if a lease is attached, or if the table cannot be read now. Runs in the current

@@ -7,8 +7,8 @@
 
 namespace lease {
 
-// A transaction takes its time from the current statement, and the keeper has no client whose
-// statements would advance that time.
+// A transaction inherits the statement start time, which nothing else advances in a background
+// worker.
 inline void start_transaction() {
     SetCurrentStatementStartTimestamp();
     StartTransactionCommand();

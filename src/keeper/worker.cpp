@@ -18,7 +18,7 @@ namespace {
 static_assert(sizeof(KeeperArguments) <= BGW_EXTRALEN);
 
 constexpr int max_starts = 3;
-constexpr int slot_timeout_ms = 500; // milliseconds; parallel queries free their worker slots soon
+constexpr int slot_timeout_ms = 500; // worth a wait, as parallel workers exit soon
 
 BackgroundWorker keeper_worker(Oid database, const KeeperArguments &arguments) {
     BackgroundWorker worker = {};
@@ -53,8 +53,8 @@ BackgroundWorkerHandle *register_keeper(Oid function) {
     return handle;
 }
 
-// Waits until the table has a keeper: this worker, or another one that was started at the same
-// time. Returns false if this worker has ended and there is no keeper.
+// Waits until some worker, not necessarily ours, holds the keeper lock. Returns false if ours exits
+// before that.
 bool wait_for_keeper(const LOCKTAG &keeper, BackgroundWorkerHandle *handle) {
     for (;;) {
         CHECK_FOR_INTERRUPTS();
@@ -68,7 +68,7 @@ bool wait_for_keeper(const LOCKTAG &keeper, BackgroundWorkerHandle *handle) {
     }
 }
 
-// Starts a keeper if there is none. Tries again if an administrator terminates it at once.
+// Retries, in case an administrator terminates the new worker immediately.
 void start_keeper(const LOCKTAG &keeper, Oid function) {
     bool exists = is_held_by_session(keeper);
     for (int starts = 0; !exists && starts < max_starts; starts++)
@@ -99,7 +99,7 @@ bool server_is_stopping() {
 bool connected = false;
 emit_log_hook_type next_log_hook = nullptr;
 
-// Ends the process without a message if its database was dropped while it started.
+// An emit_log_hook, because a FATAL error during the connection cannot be caught.
 void exit_if_database_was_dropped(ErrorData *error) {
     if (!connected && error->elevel == FATAL && error->sqlerrcode == ERRCODE_UNDEFINED_DATABASE)
         proc_exit(0);
@@ -112,8 +112,7 @@ void exit_if_database_was_dropped(ErrorData *error) {
 void ensure_keeper(Oid table, Oid function) {
     const LOCKTAG attach = attach_tag(table);
     const LOCKTAG keeper = keeper_tag(table);
-    // Holds this lock until the transaction ends, so that the keeper does not end before it can see
-    // the attached lease.
+    // This lock keeps the keeper from exiting before our attachment becomes visible to it.
     take_lock(attach, attach_shared);
     if (is_held_by_session(keeper))
         return;
@@ -136,8 +135,8 @@ bool must_exit() {
 }
 
 void connect_worker(Oid database, const KeeperArguments &arguments) {
-    if (arguments.database[0] !=
-        '\0') { // an administrator may have misspelt it, so errors are logged
+    // A name from lease.keeper_databases may be misspelled, so let its errors reach the log.
+    if (arguments.database[0] != '\0') {
         BackgroundWorkerInitializeConnection(arguments.database, nullptr, 0);
         return;
     }

@@ -16,7 +16,8 @@ Attempt dry_run_change(LeaseTuple &lease, ChangeKind change_kind, Outcome if_loc
     return {if_locked, 0, lease.row.expiry.value_or(0), lockers};
 }
 
-// The lease is available.
+// Makes the checks of steps 2 to 4 of a grant. The queue comes last, so that `queued` means that
+// nothing else is in the way.
 Attempt dry_run_new_tenure(LeaseTuple &lease, QueuePosition position) {
     const LOCKTAG gate = gate_tag(lease.name);
     if (is_held_by_transaction(gate, gate_exclusive))
@@ -72,8 +73,9 @@ Attempt dry_run_grant(Table &table, const Request &request, QueuePosition positi
     }
 }
 
-// An uncommitted renewal may extend the expired tenure, so the caller must wait for the row first.
-// It holds no lock then, and does not block the next fences of the holder.
+// The tenure may only look expired, because its renewal has not committed yet. A row lock therefore
+// takes precedence: waiting for its transaction blocks nobody, whereas queueing for the gate would
+// block the holder's next fences.
 Attempt classify_gate_conflict(const LeaseTuple &lease) {
     if (BufferIsValid(lease.buffer)) {
         const Lockers lockers = lockers_of(lease);

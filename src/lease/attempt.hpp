@@ -1,5 +1,5 @@
-// What an attempt to get a lease can result in, and what it would result in now.
-// Invariant: no function here takes a lock or writes.
+// The result of one attempt to acquire a lease (see grant.hpp), and a dry run that predicts it.
+// Invariant: no function here takes a gate, locks a row or writes.
 #ifndef LEASE_LEASE_ATTEMPT_HPP
 #define LEASE_LEASE_ATTEMPT_HPP
 
@@ -7,17 +7,17 @@
 
 namespace lease {
 
-// The result of one attempt, and what to wait for if the lease was not granted.
+// After a failure, the outcome tells a blocking caller what to wait for.
 enum class Outcome : std::uint8_t {
-    granted,         // or extended
-    insert_deferred, // the attempt holds the gate, and the caller must insert `deferred_insert`
-    unavailable,     // wait until `until`, or (if that is 0) for a change
-    queued,          // the lease is available, but others wait for it (only in a dry run)
-    gate_locked,     // the lease is available, but other transactions hold its gate
-    row_locked,      // the lease is available, but `lockers` have locked its row
+    granted,         // or renewed, if the owner already held the lease
+    insert_deferred, // we hold the gate, and the caller must insert Request::deferred_insert
+    unavailable,     // wait until `until` or, if that is 0, for a wake-up
+    queued,          // available, but other backends are waiting for it (dry runs only)
+    gate_locked,     // available, but other transactions hold its gate
+    row_locked,      // available, but `lockers` have locked its row
     own_row_locked,  // the owner holds the lease until `until`, but `lockers` have locked its row
-    changed,         // try again, because another transaction has changed the row
-    other_lease,     // of several leases, another one than the awaited one is not available
+    changed,         // a concurrent change interfered, so retry immediately
+    other_lease,     // lease_acquire_all() is blocked by a lease that it is not queued for
 };
 struct Attempt {
     Outcome outcome = Outcome::unavailable;
@@ -26,19 +26,20 @@ struct Attempt {
     Lockers lockers = {};
 };
 
-// The place of the calling session in the queue of the lease.
+// Whether the caller is outside the lease's queue, and must yield to waiters, or at its head.
 enum class QueuePosition : std::uint8_t { none, head };
 
-// What the row of a lease means for a request.
+// What an unlocked read of the row means for a request.
 enum class Availability : std::uint8_t { held_by_caller, available, unavailable };
 Availability availability_of(LeaseTuple &lease, const Request &request, Usec now);
 Availability look_up_availability(Table &table, const Request &request);
 
-// Returns what grant_nowait() would do now, without a token. After `granted`, the attempt can fail
-// only if another transaction changes or locks the lease meanwhile.
+// Predicts the result of grant_nowait(), without a token. After `granted`, the real attempt can
+// still fail if another transaction changes or locks the lease in between, or during a recovery
+// period.
 Attempt dry_run_grant(Table &table, const Request &request, QueuePosition position);
 
-// Returns what to wait for if the lease is available, but other transactions hold its gate.
+// Decides what to wait for when the lease looks available, but other transactions hold its gate.
 Attempt classify_gate_conflict(const LeaseTuple &lease);
 
 } // namespace lease

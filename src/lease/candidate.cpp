@@ -14,8 +14,8 @@ namespace lease {
 
 namespace {
 
-// An error leaves the entry as it is. That does no harm, because an entry counts only while its
-// process is in the queue.
+// A wait that ends in an error leaves its entry behind. That is harmless, because holders only
+// consider backends that hold or await the queue lock.
 struct Entry {
     int pid; // 0 after the withdrawal
     std::uint64_t generation;
@@ -32,10 +32,11 @@ struct Slot {
     Entry entry;
 };
 
-// Sessions with different versions of the library share a server. So change the name with Slot.
+// Backends with different versions of lease.so attach to the same segment, so a new layout of Slot
+// needs a new name.
 constexpr const char *segment_name = "lease candidates 1";
 
-Slot *slots; // one for each process; null until this session needs them
+Slot *slots; // indexed like ProcGlobal->allProcs; null until this backend attaches
 
 void initialize_slots(void *memory) {
     for (int i = 0; i < MaxBackends; i++) {
@@ -51,7 +52,8 @@ void attach_slots() {
                                              initialize_slots);
 }
 
-// Returns true if the wait goes on after this error. Logs the first such error of the session.
+// Waiting works without shared memory, so swallow any error except a query cancel. Only the
+// session's first one is logged.
 bool log_and_ignore(const ErrorData &error) {
     static bool has_logged = false;
     if (error.sqlerrcode == ERRCODE_QUERY_CANCELED)
@@ -73,8 +75,7 @@ bool try_attach_slots() {
     return slots != nullptr || in_subtransaction(attach, log_and_ignore);
 }
 
-// Calls `callback` with the entry of the process, and returns the result. `callback` runs under a
-// spinlock, so it must only copy and compare.
+// `callback` runs under the slot's spinlock, so it must only copy and compare.
 template <typename Callback> auto with_entry(const PGPROC *process, Callback callback) {
     Assert(process - ProcGlobal->allProcs < MaxBackends);
     Slot &slot = slots[process - ProcGlobal->allProcs];
@@ -84,7 +85,7 @@ template <typename Callback> auto with_entry(const PGPROC *process, Callback cal
     return result;
 }
 
-// The process is in the queue of this gate, or has just left it. Null is a process that has ended.
+// `process` was just seen in this lease's queue. It may have left since, and is null if it exited.
 std::optional<Candidate> candidate_of(const PGPROC *process, const LOCKTAG &gate, bool is_first) {
     if (process == nullptr)
         return std::nullopt;

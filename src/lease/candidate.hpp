@@ -1,7 +1,10 @@
-// The sessions to which a holder can hand its lease over: those that wait in lease_acquire. Each
-// one writes its owner, role and ttl to shared memory, where the holder reads them.
-// Invariant: a session that withdraws either learns that it was chosen, or cannot be chosen any
-// more. Only the row tells whether the hand-over has committed.
+// Publishes the backends that can accept a hand-over (see hand_over.hpp). A "candidate" is a
+// backend that waits in lease_acquire(), and has put its owner, role and TTL in a shared memory
+// slot. A table row would cost an XID, and pg_locks would expose the owner to all roles.
+//
+// Invariant: choosing and withdrawing both take the slot's spinlock, so a candidate that withdraws
+// either learns that it was chosen, or can no longer be chosen. Only the lease's row tells whether
+// the hand-over then committed.
 #ifndef LEASE_LEASE_CANDIDATE_HPP
 #define LEASE_LEASE_CANDIDATE_HPP
 
@@ -9,40 +12,39 @@
 
 namespace lease {
 
-// Makes this session a candidate, before it joins the queue. Returns false if there is no shared
-// memory for that.
+// Call this before joining the queue. Returns false if shared memory is unavailable.
 bool become_candidate(const Request &request, std::optional<Usec> deadline);
 
-// Ends the candidacy of this session, if it has one. Returns true if a holder has chosen it.
+// Returns true if a holder has chosen this backend. Safe to call if it is not a candidate.
 bool withdraw_candidacy();
 
-// Returns true if a holder has begun the tenure with this token for this call.
+// Returns true if the tenure with this token was handed over to this request.
 bool was_chosen_for(const Request &request, std::int64_t token);
 
+// A local copy of another backend's slot.
 struct Candidate {
     std::string_view owner;
     std::string_view role;
     Usec ttl = 0;
-    Usec sleeps_until = 0; // its deadline; 0 for the first in the queue, which a commit wakes
+    Usec sleeps_until = 0; // its deadline, or 0 for the queue's head, which our commit wakes
     const PGPROC *process = nullptr;
-    std::uint64_t generation = 0; // distinguishes the calls of the process
+    std::uint64_t generation = 0; // tells successive waits of one backend apart
 };
 
-// Returns the first session in the queue, if it is a candidate. Errors: those of
-// attach_shared_memory().
+// Returns the head of the queue, if it is a candidate. Errors: those of attach_shared_memory().
 std::optional<Candidate> first_candidate(const LOCKTAG &gate);
 
-// Returns the candidate with this owner and role that wakes first. Errors: as
-// above.
+// Searches the whole queue for this owner and role, and returns the match that will wake up first.
+// Errors: those of attach_shared_memory().
 std::optional<Candidate> find_candidate(const LOCKTAG &gate, std::string_view owner,
                                         std::string_view role);
 
-// Tells the candidate the token of its tenure. Returns false if it has withdrawn. The caller holds
-// the gate in exclusive mode.
+// Stores the new tenure's token in the candidate's slot. Returns false if it has withdrawn. The
+// caller holds the gate exclusively.
 bool choose_candidate(const Candidate &candidate, std::int64_t token);
 
-// Returns the process that a holder has chosen for this tenure, also after it has left the queue.
-// Returns null if there is none, or if it has become a candidate again.
+// Returns the backend that this tenure was handed over to, even if it has left the queue. Returns
+// null if there is none, or if it has reused its slot for another wait.
 const PGPROC *process_chosen_for(const LOCKTAG &gate, std::int64_t token);
 
 } // namespace lease

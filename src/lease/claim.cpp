@@ -35,7 +35,8 @@ ClaimStatus claim_status(LeaseTuple &lease, const Claim &claim, Usec now) {
     const Row *row = lease.row_or_null();
     Claim checked = claim;
     if (row != nullptr && row->owner == claim.owner) {
-        if (!lease.has_role) // a row that was inserted manually may have no role
+        // A manually inserted row may have no role, and then any role may use it.
+        if (!lease.has_role.has_value())
             lease.has_role = !row->granted_to || has_privileges_of(*row->granted_to);
         checked.has_role = *lease.has_role;
     }
@@ -47,7 +48,7 @@ bool prepare_held_row(LeaseTuple &lease, const Claim &claim, Usec *now) {
     case RowStatus::locked: {
         const Lockers lockers = lockers_of(lease);
         unpin_tuple(lease); // no pin during a wait
-        wait_for_lockers(lockers, {std::nullopt, true});
+        wait_for_lockers(lockers, {/*deadline=*/std::nullopt, /*lock_timeout=*/true});
         return false;
     }
     case RowStatus::changed:

@@ -1,6 +1,6 @@
-// Checks whether an owner holds a lease, and explains why not.
-// Invariant: a lease is changed for its holder only if the claim was right at a time that was read
-// after all waits.
+// Checks a caller's claim to hold a lease, and explains a rejection.
+// Invariant: before a row is changed for its holder, the claim is checked against a clock reading
+// taken after all waits, because the lease can expire during any of them.
 #ifndef LEASE_LEASE_CLAIM_HPP
 #define LEASE_LEASE_CLAIM_HPP
 
@@ -9,27 +9,26 @@
 
 namespace lease {
 
-// What a call asks for: a tenure of this owner that lasts for the ttl.
+// A request to acquire or renew one lease.
 struct Request {
     std::string_view name;
     Claim claim;
     Usec ttl;
-    bool only_new_tenure = false; // a current tenure of the owner counts as one of another owner
-    bool is_candidate = false;    // a holder can hand the lease over to this call
-    NewRow *deferred_insert = nullptr; // receives a missing row, with the outcome insert_deferred
+    bool only_new_tenure = false; // wait for the owner's own tenure to end instead of renewing it
+    bool is_candidate = false;    // this call can accept a hand-over (see candidate.hpp)
+    NewRow *deferred_insert = nullptr; // if set, a new row is stored here instead of being inserted
 };
 
-// Returns the status of the claim, including the role of the caller.
+// Like claim_status_at(), but also checks the current user against the row's role.
 ClaimStatus claim_status(LeaseTuple &lease, const Claim &claim, Usec now);
 
-// Prepares the row of a tenure for a change, after waiting for transactions that have locked the
-// row. Sets `now` to the time after that. Returns false if the claim may have become wrong: check
-// it again.
+// Calls prepare_change(), reads the clock into `now`, and checks the claim again. Returns false if
+// the caller must start over from the lookup. If a row lock is the reason, waits for it first.
 bool prepare_held_row(LeaseTuple &lease, const Claim &claim, Usec *now);
 
-// Calls `change(lease, now)` for a lease that the claimant holds and whose row is `allowed`.
-// Repeats this until `change` returns true. Returns false if the claim is wrong or the row is not
-// allowed. Errors: 55P03, 40P01, 57014 while it waits for the row.
+// Calls `change(lease, now)` if the claim is valid and `allowed(row)` is true, and otherwise
+// returns false. `change` must unpin the tuple if it succeeds, and return false to be retried after
+// a concurrent update. Errors: lock timeout, deadlock or cancel while waiting.
 template <typename Allowed, typename Change>
 bool change_as_holder(Table &table, std::string_view name, const Claim &claim, Allowed allowed,
                       Change change) {
@@ -57,13 +56,13 @@ inline bool any_row(const Row &) {
 // Completes the message `lease "x" is ...`.
 const char *claim_status_phrase(ClaimStatus status);
 
-// Returns a sentence that explains the status of the claim. `row` is null if the lease has no row.
+// Returns the errdetail for a rejected claim. `row` is null if the lease has no row.
 const char *claim_status_detail(ClaimStatus status, const Row *row, const Claim &claim, Usec now);
 
-// Describes the last tenure of the row.
+// Returns an errdetail with the row's owner, role and token.
 const char *describe_tenure(const Row &row);
 
-// Returns " 3.2 s ago", or an empty text if the time is unknown.
+// Returns a suffix such as " 3.2 s ago", or "" if the time is unknown.
 const char *format_time_ago(const std::optional<Usec> &instant, Usec now);
 
 } // namespace lease

@@ -9,22 +9,19 @@ namespace lease {
 
 namespace {
 
-// A fence that the current transaction has passed. The list is in the memory context of the
-// transaction.
+// A list in TopTransactionContext, newest first.
 struct PassedFence {
     PassedFence *next;
     SubTransactionId subtransaction;
-    Usec autocommit_start; // start of the query that passed the fence, if the query is its own
-                           // transaction, or
-                           // 0
+    Usec autocommit_start; // statement start time in a read-only autocommit query, or 0
     size_t length;
     char name[FLEXIBLE_ARRAY_MEMBER];
 };
 
 PassedFence *passed_fences;
 
-// Warns if the transaction ends after a single query. The first query of a pipeline looks like its
-// own transaction until another statement begins.
+// Warns if the fence was all that its transaction did. This has to wait until commit, because the
+// first query of a pipeline looks like autocommit until another statement starts.
 void warn_if_useless() {
     if (passed_fences == nullptr ||
         passed_fences->autocommit_start != GetCurrentStatementStartTimestamp() ||
@@ -44,12 +41,12 @@ void on_transaction_end(XactEvent event, void *) {
         passed_fences = nullptr;
 }
 
-// The end of a subtransaction forgets its fences, or gives them to the parent.
+// Mirrors what happens to the gates: an abort drops them, and a commit passes them to the parent.
 void on_subtransaction_end(SubXactEvent event, SubTransactionId ended, SubTransactionId parent,
                            void *) {
     if (event != SUBXACT_EVENT_COMMIT_SUB && event != SUBXACT_EVENT_ABORT_SUB)
         return;
-    // The list begins with the fences of the newest subtransaction.
+    // The innermost subtransaction's fences are at the front of the list.
     for (PassedFence *fence = passed_fences; fence != nullptr && fence->subtransaction == ended;
          fence = fence->next) {
         if (event == SUBXACT_EVENT_ABORT_SUB)
@@ -83,16 +80,17 @@ void check_snapshot(Table &table, std::string_view name, std::int64_t token) {
                                 "lease_fence() in its first statement.")));
 }
 
-// Returns the row of the current tenure, or raises an error if the token is not that of this
-// tenure. The caller does not have to be the owner.
+// Returns the pinned tuple, or raises an error. lease_fence() has no owner argument, so the claim
+// uses the row's own owner, which leaves the expiry, token and role to be checked.
 LeaseTuple require_current_token(Table &table, std::string_view name, std::int64_t token) {
     LeaseTuple lease = find_tuple(table, name);
     const Row *row = lease.row_or_null();
     const Claim claim{row != nullptr && row->owner ? *row->owner : std::string_view(), token};
     const Usec now = read_clock();
     const ClaimStatus status = claim_status(lease, claim, now);
-    // Released libraries recognize the wrong role by "The lease was granted to", "whose privileges"
-    // or "privileges" in the detail. Keep that text, and use these words in no other reason.
+    // Released client libraries detect a wrong role by "The lease was granted to", "whose
+    // privileges" or "privileges" in the detail. Keep that text, and keep those words out of the
+    // other details.
     if (status != ClaimStatus::holder)
         ereport(ERROR,
                 (errcode(sqlstate_lease),
@@ -106,9 +104,7 @@ LeaseTuple require_current_token(Table &table, std::string_view name, std::int64
     return lease;
 }
 
-// Takes the gate until the transaction ends. Checks the token before, because a caller with an old
-// token must not block other sessions. Checks the token again afterwards, because the tenure may
-// have ended during a wait.
+// Steps 1 to 3. If we get the gate without waiting, step 3 can reuse the pinned tuple.
 void check_token_and_share_gate(Table &table, std::string_view name, std::int64_t token) {
     const LOCKTAG gate = gate_tag(name);
     LeaseTuple lease = require_current_token(table, name, token);

@@ -200,7 +200,7 @@ bool wait_if_retryable(const Attempt &attempt, PurgeWait &purge_wait) {
     if (attempt.outcome != Outcome::own_row_locked)
         return attempt.outcome == Outcome::row_locked &&
                wait_for_purge(attempt.lockers, purge_wait);
-    wait_for_lockers(attempt.lockers, {attempt.until, true});
+    wait_for_lockers(attempt.lockers, {attempt.until, /*lock_timeout=*/true});
     return true;
 }
 

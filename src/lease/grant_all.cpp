@@ -7,8 +7,8 @@ namespace lease {
 
 namespace {
 
-// Calls `try_one` for each lease, in the order of the names, until one is not granted.
-// Looks past leases that only have a queue, whose sessions may all wait for a later lease.
+// Calls `try_one` for each lease until one fails. A lease that is merely `queued` does not stop the
+// search, because its waiters may themselves be blocked by a later lease.
 template <typename TryOne>
 MultiAttempt find_first_failure(const MultiRequest &request, int queue_index, TryOne try_one) {
     MultiAttempt result;
@@ -25,7 +25,7 @@ MultiAttempt find_first_failure(const MultiRequest &request, int queue_index, Tr
     return result;
 }
 
-// Opens and closes the table itself, so that a subtransaction can undo all of it.
+// Opens the table again, so that the subtransaction owns the table lock and a rollback releases it.
 MultiAttempt grant_in_order(const MultiRequest &request, int queue_index, std::int64_t *tokens) {
     Table table = open_table(request.function, RowExclusiveLock);
     const MultiAttempt result =
@@ -38,7 +38,7 @@ MultiAttempt grant_in_order(const MultiRequest &request, int queue_index, std::i
     return result;
 }
 
-// A lease that the owner holds is extended without its gate.
+// Leases that the owner already holds do not count, because a renewal takes no gate.
 int count_gates(Table &table, const MultiRequest &request) {
     int gates = 0;
     for_each_name(request.names, [&](int index) {
@@ -52,8 +52,6 @@ int count_gates(Table &table, const MultiRequest &request) {
 
 } // namespace
 
-// Looks at all leases before it changes one. So it has to undo changes only if another transaction
-// takes or locks a lease at the same moment.
 MultiAttempt grant_all_nowait(Table &table, const MultiRequest &request, int queue_index,
                               std::int64_t *tokens) {
     if (request.names.count > max_gates())
@@ -74,7 +72,7 @@ MultiAttempt grant_all_nowait(Table &table, const MultiRequest &request, int que
 bool try_leases(Table &table, const MultiRequest &request, std::int64_t *tokens) {
     PurgeWait purge_wait;
     for (;;) {
-        const MultiAttempt result = grant_all_nowait(table, request, -1, tokens);
+        const MultiAttempt result = grant_all_nowait(table, request, /*queue_index=*/-1, tokens);
         if (result.is_granted())
             return true;
         if (!wait_if_retryable(result.attempt, purge_wait))

@@ -9,7 +9,7 @@ namespace lease {
 
 namespace {
 
-// The tenures of new leases, whose rows one INSERT will write. The transaction holds their gates.
+// The rows of new leases, collected for a single INSERT. We already hold their gates.
 struct PendingInserts {
     static constexpr int capacity = 32;
     int count = 0;
@@ -22,8 +22,8 @@ struct PendingInserts {
 };
 static_assert(std::is_trivially_destructible_v<PendingInserts>);
 
-// Tries the leases from `first` on, and returns the position at which it has stopped. It stops at a
-// name that is pending, because that try must see the row.
+// Processes entries from `first` on, and returns the index of the next one. Stops early at a name
+// whose insert is still pending, because that entry must see the row.
 int try_chunk(Table &table, const TryBatch &tries, int first, PendingInserts &pending) {
     int index = first;
     for (; index < Min(tries.count, first + PendingInserts::capacity); index++) {

@@ -1,5 +1,6 @@
-// Does the tries of several owners in one call.
-// Invariant: the results are those of single tries in this order. No try waits for a gate or a row.
+// Implements lease_try_each(), the batch form of lease_try() with one owner and TTL per name.
+// Invariant: the results match those of separate calls in the same order, except that no entry
+// waits for a gate or a row lock.
 #ifndef LEASE_LEASE_GRANT_BATCH_HPP
 #define LEASE_LEASE_GRANT_BATCH_HPP
 
@@ -8,9 +9,9 @@
 namespace lease {
 
 struct BatchEntry {
-    int index = 0; // in the arguments of the call
+    int index = 0; // in the argument arrays
     Request request = {};
-    // 0 if the lease is not available. Nothing if another open transaction uses the lease.
+    // The result: 0 if the lease is unavailable, and nullopt if another transaction has locked it.
     std::optional<std::int64_t> token = {};
 };
 
@@ -19,7 +20,7 @@ struct TryBatch {
     BatchEntry *entries;
 };
 
-// Grants or extends each lease, and sets its `token`. Errors: those of grant_nowait().
+// Sets each entry's `token`. Errors: those of grant_nowait().
 void try_batch_entries(Table &table, const TryBatch &tries);
 
 } // namespace lease

@@ -11,7 +11,7 @@ namespace lease {
 
 namespace {
 
-// A candidate accepts its tenure by extending it. If it has gone, the tenure ends after this time.
+// Caps the TTL until the candidate accepts, so that a dead one blocks the lease only briefly.
 constexpr Usec time_to_accept = 10000000;
 
 struct NextOwner {
@@ -44,7 +44,7 @@ NextOwner find_next_owner(const LeaseTuple &lease, std::optional<std::string_vie
     const LOCKTAG gate = gate_tag(lease.name);
     if (!successor)
         return first_in_queue(gate);
-    // Keeps the role, because any role could wait under the name of the successor.
+    // The lease keeps its role, because any role could wait under the successor's owner string.
     const Row &row = lease.row;
     const std::string_view role =
         row.granted_to ? latest_role_name(*row.granted_to) : current_role();
@@ -52,6 +52,7 @@ NextOwner find_next_owner(const LeaseTuple &lease, std::optional<std::string_vie
     if (!waiting)
         return {*successor, role, row.ttl.value_or(*row.expiry - now)};
     const NextOwner next = owner_of(*waiting);
+    // Behind the head of the queue, a backend sleeps in the lock manager until its deadline.
     if (waiting->sleeps_until >= now + next.ttl)
         return no_owner("The successor is not first in the queue, so it would not notice the "
                         "hand-over in time.");
@@ -69,7 +70,7 @@ bool write_hand_over(LeaseTuple &lease, std::optional<std::string_view> successo
     const NextOwner next = find_next_owner(lease, successor, now);
     if (next.refusal != nullptr)
         return false;
-    // The old owner may wait for its next turn, and must not find its tenure again after a crash.
+    // The old owner may queue again, and must not get its old tenure back after a crash.
     require_durable_commit();
     const Row last = row_after_end(lease.row, TenureEnd::released, now);
     const Row row = new_tenure_row(lease, &last, next.owner, next.role, next.ttl, now);

@@ -1,5 +1,17 @@
-// Finds the next owner for a hand-over, and writes its tenure. release.cpp takes the locks.
-// Invariant: one row version ends the old tenure and begins the new one.
+// Passes a lease from its holder directly to a successor, for lease_hand_over().
+//
+// 1. Before it queues, a waiter publishes itself as a candidate (see candidate.hpp).
+// 2. The holder takes the gate as for any release (see release.hpp). It writes the new token to the
+//    candidate's slot, and then the new tenure to the row. That tenure is short, because the
+//    candidate's client may be gone.
+// 3. The candidate wakes up, finds itself in the row, and accepts by renewing with its full TTL. If
+//    it times out instead, it withdraws under the slot's spinlock, so either the holder keeps the
+//    lease or the candidate finds the token.
+//
+// A named successor need not be waiting. It then gets a tenure with the current TTL.
+//
+// Invariant: one row version ends the old tenure and starts the new one, so the lease is never free
+// in between.
 #ifndef LEASE_LEASE_HAND_OVER_HPP
 #define LEASE_LEASE_HAND_OVER_HPP
 
@@ -7,13 +19,13 @@
 
 namespace lease {
 
-// Returns why no owner can accept the held lease, as the detail of a message, or null. Without a
-// successor, the lease is for the first session in the queue.
+// Returns null if someone can accept the lease, and otherwise an errdetail that says why not. The
+// default successor is the head of the queue.
 const char *hand_over_refusal(const LeaseTuple &lease, std::optional<std::string_view> successor,
                               Usec now);
 
-// Begins the next tenure in a row that is ready for the change. The caller holds the gate. Returns
-// false if the queue has changed, or another transaction has changed the row first.
+// Does the writes of step 2. The caller holds the gate, and has called prepare_change(). Returns
+// false if the queue or the row has changed concurrently.
 bool write_hand_over(LeaseTuple &lease, std::optional<std::string_view> successor, Usec now);
 
 } // namespace lease

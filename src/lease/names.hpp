@@ -1,6 +1,6 @@
-// The names of a call on several leases.
-// Invariant: all calls that change several leases handle them in the order of their names. So two
-// calls cannot deadlock.
+// Lists of lease names, for calls that work on several leases.
+// Invariant: calls that can wait while they change several leases process them in name order, so
+// two such calls cannot deadlock.
 #ifndef LEASE_LEASE_NAMES_HPP
 #define LEASE_LEASE_NAMES_HPP
 
@@ -15,18 +15,18 @@ struct Names {
     std::string_view *names;
 };
 
-// Sorted names, each once.
+// Sorted names without duplicates, and a mapping from the caller's order.
 struct SortedNames {
     Names names;
-    int given;    // number of names that the caller has given
-    int *indexes; // for each of them: its place in `names`
+    int given;    // length of the original list
+    int *indexes; // for each original name, its index in `names`
 };
 
-// The result uses the bytes of the given names.
+// The result points to the original strings.
 SortedNames sort_names(const Names &given);
 
-// Calls `callback` with the place of each name until it returns false. Frees the memory of each
-// call, except the last one, whose memory lasts as long as the caller's.
+// Calls `callback` with each index until it returns false, resetting a temporary memory context
+// between calls. What the last call allocates lives as long as the caller's context.
 template <typename Callback> void for_each_name(const Names &names, Callback callback) {
     const MemoryContext caller = CurrentMemoryContext;
     const MemoryContext per_name =

@@ -42,7 +42,7 @@ bool set_note(Table &table, std::string_view name, const Claim &claim,
 
 void delete_notes(const Table &table, ArrayType *names, std::int64_t token) {
     static Statement statement;
-    if (!OidIsValid(table.notes)) // version 1.0
+    if (!OidIsValid(table.notes)) // the schema of version 1.0 has no notes
         return;
     const Relation notes = table_open(table.notes, RowExclusiveLock);
     const char *name = qualified_name(notes);

@@ -11,7 +11,7 @@ namespace lease {
 
 namespace {
 
-// A batch ends with the page on which it reaches this size.
+// A batch can exceed this size, because it always finishes its last page.
 constexpr int batch_size = 500;
 
 struct Batch {
@@ -26,13 +26,12 @@ bool is_idle(const Row *row, Usec idle) {
     return row != nullptr && state_at(row, since) == State::available;
 }
 
-// Collects the names of idle rows from the page `next` on, without a lock on any row. Moves `next`
-// to the first page that it has not read.
+// Scans from block `next` without locking rows, and advances `next` to the first unprocessed block.
 void collect_idle(Table &table, Usec idle, BlockNumber &next, Batch &found) {
     const TableScanDesc scan =
         table_beginscan_strat(table.heap, SnapshotSelf, 0, nullptr, true, false);
     const BlockNumber pages = ((HeapScanDesc)scan)->rs_nblocks;
-    const BlockNumber remaining = next < pages ? pages - next : 0; // vacuum may truncate the table
+    const BlockNumber remaining = next < pages ? pages - next : 0; // VACUUM may have truncated it
     heap_setscanlimits(scan, remaining > 0 ? next : 0, remaining);
     BlockNumber last = next;
     next = InvalidBlockNumber;
@@ -52,8 +51,7 @@ void collect_idle(Table &table, Usec idle, BlockNumber &next, Batch &found) {
     table_endscan(scan);
 }
 
-// Locks the row if it is still idle and no other session uses it. Keeps the largest token in
-// `newest`.
+// Locks the row if it is still idle and that needs no wait. Tracks the largest token in `newest`.
 bool lock_idle(Table &table, std::string_view name, Usec idle, Row &newest) {
     LeaseTuple lease = find_tuple(table, name);
     const bool locked = is_idle(lease.row_or_null(), idle) &&
@@ -78,7 +76,7 @@ std::int64_t delete_rows(Table &table, const Batch &locked) {
                                        {1, types, values, nullptr, true});
 }
 
-// Without a primary key, a name could stand for a live lease as well.
+// We delete by name, so without the primary key we could also delete a held lease of that name.
 void require_primary_key(Table &table) {
     primary_key(table);
     close_primary_key(table);
@@ -95,10 +93,11 @@ std::int64_t purge_names(Table &table, Usec idle, const Batch &found) {
             locked.names[locked.count++] = found.names[i];
     if (locked.count == 0)
         return 0;
-    // A crash must not bring the row of an old tenure back: see surely_expires_by().
+    // A crash must not bring back a deleted row, because the next grant may commit asynchronously
+    // on the assumption that there is no earlier tenure. See surely_expires_by().
     require_durable_commit();
-    // Only the row remembers a token that was inserted manually. So the sequence has to pass the
-    // token before the row goes.
+    // A manually inserted token can be ahead of the sequence. Advance the sequence past it before
+    // we delete the only record of it.
     generate_token(table, &newest);
     return delete_rows(table, locked);
 }

@@ -13,14 +13,15 @@ enum class LockerKind : std::uint8_t { ended, purge, other };
 LockerKind kind_of(TransactionId xid) {
     if (TransactionIdIsCurrentTransactionId(xid))
         return LockerKind::ended;
-    // Checked in this order, because a transaction ends before its locks are released.
+    // Check the lock first. A transaction leaves the ProcArray before it releases its locks, so the
+    // opposite order could mistake a purge that has just ended for `other`.
     const bool is_purge = is_held_by_transaction(purge_tag(xid), ShareLock);
     if (!TransactionIdIsInProgress(xid))
         return LockerKind::ended;
     return is_purge ? LockerKind::purge : LockerKind::other;
 }
 
-// Returns `other` if the lockers include one, otherwise `purge` if they include one.
+// Relies on the enum's order: `other` outranks `purge`, which outranks `ended`.
 LockerKind kind_of(const Lockers &lockers) {
     LockerKind kind = LockerKind::ended;
     for (int i = 0; i < lockers.count; i++)
@@ -34,8 +35,8 @@ void mark_as_purge() {
     try_lock(purge_tag(GetCurrentTransactionId()), ExclusiveLock);
 }
 
-// Does not wait in the lock manager. So a deadlock with a purge in a longer transaction ends
-// without an error, after the time limit.
+// Polls instead of waiting in the lock manager, so that a deadlock with a purge in a longer
+// transaction ends at the time limit, without an error.
 bool wait_for_purge(const Lockers &lockers, PurgeWait &wait) {
     for (;;) {
         const LockerKind kind = kind_of(lockers);
@@ -44,7 +45,7 @@ bool wait_for_purge(const Lockers &lockers, PurgeWait &wait) {
         wait.saw_purge = true;
         if (wait.remaining <= 0)
             return false;
-        wait.remaining -= poll_interval; // also without a pause, which bounds the number of tries
+        wait.remaining -= poll_interval; // even if we do not sleep, to bound the retries
         if (kind == LockerKind::ended)
             return true;
         pg_usleep(poll_interval);

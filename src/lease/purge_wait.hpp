@@ -1,5 +1,6 @@
-// Waits for a purge that has locked the row of a lease.
-// Invariant: one call waits for purges no longer than purge_wait_limit().
+// Lets lease_try() wait for a purge. It normally fails on a locked row, but a purge does not want
+// the lease, so every node would fail and a scheduled job would be skipped.
+// Invariant: one call waits for purges no longer than purge_wait_limit() in total.
 #ifndef LEASE_LEASE_PURGE_WAIT_HPP
 #define LEASE_LEASE_PURGE_WAIT_HPP
 
@@ -7,25 +8,26 @@
 
 namespace lease {
 
-// Marks the current (sub)transaction as a purge, until it ends. Call this before locking rows.
+// Takes a lock on purge_tag() of the current XID, by which other backends recognize a tuple's xmax
+// as a purge. Call this before locking rows.
 void mark_as_purge();
 
-// Returns one second, or lock_timeout if it is shorter. lease_purge_batches() locks a row for some
-// milliseconds. The rest allows for a commit on a slow disk.
+// Returns one second, or lock_timeout if that is shorter. lease_purge_batches() locks a row for
+// only milliseconds, and the rest allows for its commit on a slow disk.
 inline Usec purge_wait_limit() {
     constexpr Usec max_wait = 1000000;
     return LockTimeout > 0 ? Min((Usec)LockTimeout * 1000, max_wait) : max_wait;
 }
 
-// The waits of one call.
+// One call's time budget for these waits.
 struct PurgeWait {
     Usec remaining = purge_wait_limit();
-    bool saw_purge = false; // a purge had locked a row, and may have ended since
+    bool saw_purge = false; // a row's locker was a purge, or had already ended
 };
 
-// Waits until the purges among the lockers of a row have ended. Returns true if the caller should
-// try again. Returns false if another transaction has locked the row, or if no time is left.
-// Errors: 57014.
+// Waits for the purges among a row's lockers, and returns true if the caller should retry. Returns
+// false if another kind of transaction has locked the row, or if the budget is used up. Errors:
+// query cancel.
 bool wait_for_purge(const Lockers &lockers, PurgeWait &wait);
 
 } // namespace lease

@@ -14,12 +14,12 @@ double recovery_grace_seconds = 0;
 
 namespace {
 
-// What this session has read from the registers. A crash ends all sessions, and a session on a
-// standby has never read them. So no session keeps this over a recovery.
+// This backend's cache of the two sequences. It cannot outlive a recovery, because a crash
+// terminates all backends, and those on a standby never fill it.
 struct RecoveryState {
-    std::uint64_t generation; // table_generation() when the session read them
+    std::uint64_t generation; // table_generation() when it was filled
     Usec end;                 // of the recovery period, or 0
-    Usec grace;               // length of the next recovery period, which is on disk
+    Usec grace;               // the value of dist_lock_grace, which is flushed
 };
 
 RecoveryState cached;
@@ -28,13 +28,13 @@ Usec recovery_grace() {
     return (Usec)std::llround(recovery_grace_seconds * 1000000.0);
 }
 
-// Returns false also if the setting was raised since, so that the session raises the register.
+// Raising lease.recovery_grace also invalidates the cache, so that the new value gets recorded.
 bool is_state_cached() {
     return cached.generation == table_generation() && cached.grace >= recovery_grace();
 }
 
-// Returns the length of the next recovery period. Raises it to the session's setting first, and
-// flushes the new value, because later grants do not wait for the disk.
+// Raises dist_lock_grace to at least this session's setting, and returns it. The WAL is flushed
+// here, because the asynchronous grants that rely on the new value will not flush it.
 Usec record_grace(const Table &table) {
     const Usec recorded = last_value(table.grace_sequence).value_or(0);
     if (recorded >= recovery_grace())
@@ -44,8 +44,8 @@ Usec record_grace(const Table &table) {
     return recovery_grace();
 }
 
-// Returns when the server began to accept writes: at its start, after a crash or at a promotion.
-// The WAL writer starts then.
+// Returns the WAL writer's start time, which is when startup, crash recovery or promotion finished.
+// If the period began at the first grant instead, a crash at noon would skip the nightly job.
 Usec accepts_writes_since() {
     const int processes = pgstat_fetch_stat_numbackends();
     for (int i = 1; i <= processes; i++) {
@@ -56,8 +56,8 @@ Usec accepts_writes_since() {
     return read_clock();
 }
 
-// Returns the end of the period that the register describes, or 0. If the clock was set back, the
-// period begins again, so that it does not last longer than `grace`.
+// Decodes dist_lock_recovery into the end of the period, or 0. The result is capped at `grace` from
+// now, in case the clock was set back.
 Usec period_end(const std::optional<std::int64_t> &recovery, Usec grace, Usec now) {
     if (recovery && *recovery >= 0)
         return 0;
@@ -72,14 +72,15 @@ void report_period(Usec end) {
                    "in a crash, failover or restore, and is waiting for them to expire.")));
 }
 
-// Reads the registers, and changes them if the server has started or a recovery period has ended.
-// The caller holds the lock of the sequence in exclusive mode, and this releases it.
+// Fills the cache, and updates the sequences after a server start or at the end of a period. The
+// caller has taken the sequence_tag() lock exclusively.
 void refresh_state_and_unlock(const Table &table) {
     const Usec grace = record_grace(table);
     const std::optional<std::int64_t> recovery = last_value(table.recovery_sequence);
     const Usec now = read_clock();
     const Usec end = period_end(recovery, grace, now);
-    // A copy of a stopped server looks like a restart. So tokens are advanced after each start.
+    // Advance the tokens after every start, because restoring a copy of a stopped server looks just
+    // like a clean restart.
     if (!recovery || (*recovery >= 0 && *recovery < PgStartTime))
         advance_tokens(table);
     if (end > now) {

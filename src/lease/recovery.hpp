@@ -1,8 +1,22 @@
-// Keeps two owners from holding a lease after the server has forgotten a grant.
-// A crash can undo an asynchronous commit. A failover or an older backup can also undo others.
-// After each recovery, the server grants no lease until all tenures have ended that it may have
-// forgotten. Invariants: such a tenure ends within the recovery period. A new token is larger than
-// all tokens that the server may have forgotten.
+// The recovery period, which prevents two holders after the server has lost a grant.
+//
+// A crash can lose asynchronous commits, and a failover or restore can lose synchronous ones too.
+// With lease.recovery_grace set, the server grants nothing for that long after WAL recovery has
+// finished, so that lost tenures expire first. In return, short tenures need no WAL flush.
+//
+// The state is kept in two sequences, so that a rollback cannot undo it:
+// - dist_lock_grace (logged) has the length of the next period in microseconds, which is the
+//   largest lease.recovery_grace used so far.
+// - dist_lock_recovery (unlogged) detects a recovery, because PostgreSQL resets it after a crash,
+//   promotion or restore, but not after a clean restart. A negative value is the negated end of the
+//   period. A positive one is the time at which a backend found no period in force.
+//
+// Each backend reads them before its first grant, under the sequence_tag() lock, and caches the
+// result. The first one after a recovery advances the token sequence and stores the period's end.
+// The lock keeps the others from granting until it has done both.
+//
+// Invariants: a tenure that was committed asynchronously expires within the recovery period. A new
+// token is larger than any token that the server may have lost.
 #ifndef LEASE_LEASE_RECOVERY_HPP
 #define LEASE_LEASE_RECOVERY_HPP
 
@@ -13,23 +27,26 @@ namespace lease {
 
 extern double recovery_grace_seconds; // lease.recovery_grace
 
-// Returns true if this session knows that the server grants leases. Reads nothing.
+// Returns true if this backend's cache shows that no period is in force. Otherwise, call
+// refresh_recovery_period() to find out.
 bool recovery_is_known_over(const Table &table);
 
-// Returns the end of the recovery period, or nothing if the server grants leases. The first call
-// after a start of the server advances the tokens. The caller holds no gate and no buffer pin.
+// Returns the end of the period, or nullopt if grants are allowed. The first call after a server
+// start advances the token sequence. It can wait, so call it before taking the gate, and without a
+// buffer pin.
 std::optional<Usec> refresh_recovery_period(const Table &table);
 
-// Prepares the session for renewals with an asynchronous commit, unless another session holds the
-// lock that this needs. Call this before the row is found.
+// Fills the cache if that needs no wait. Without it, choose_commit_level() makes every renewal
+// synchronous. Call this before pinning the tuple.
 void try_cache_recovery_state(const Table &table);
 
-// Chooses the commit for a tenure that is granted or renewed at `now`. `last` is the row that the
-// change replaces, or null. The commit is asynchronous only if the recovery period covers the loss
-// of the change, and if the transaction writes nothing but leases.
+// Declares to storage/durability.hpp whether a crash may lose this grant or renewal. `last` is the
+// row being replaced, or null. The loss is acceptable if both tenures would expire within the
+// recovery period: the new one, and the one that the crash would bring back. Otherwise the old
+// owner could continue after the period, with a smaller token than a lost one.
 void choose_commit_level(const Table &table, const Row *last, Usec ttl, Usec now);
 
-// Returns the end of the recovery period, or nothing. Changes nothing, and works on a standby.
+// Like refresh_recovery_period(), but changes nothing. Returns nullopt on a standby.
 std::optional<Usec> peek_recovery_period(const Table &table);
 
 } // namespace lease

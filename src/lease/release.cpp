@@ -15,11 +15,11 @@ namespace lease {
 namespace {
 
 enum class ReleaseKind : std::uint8_t {
-    by_holder,        // ends the tenure of `claim`
-    to_next_owner,    // the same, and begins one of `successor` or of the first candidate
-    by_last_role,     // ends the cooling time after a tenure of the role
-    by_administrator, // ends any tenure or cooling time
-    as_superseded,    // ends a tenure of the role with a smaller token than `later_token`
+    by_holder,        // release_lease()
+    to_next_owner,    // hand_over_lease()
+    by_last_role,     // reopen_lease()
+    by_administrator, // break_lease()
+    as_superseded,    // end_superseded_tenure()
 };
 
 struct Release {
@@ -34,8 +34,8 @@ struct Release {
     bool is_hand_over() const { return kind == ReleaseKind::to_next_owner; }
 };
 
-// Returns true if the caller may act for the role of the last tenure. A row that was inserted
-// manually may have no role. Then only superusers may act.
+// Returns true if the user may act for the role of the row's latest tenure. A manually inserted row
+// may have no role, and then only superusers may.
 bool has_last_role(const Row &row) {
     return row.granted_to ? has_privileges_of(*row.granted_to) : superuser();
 }
@@ -56,8 +56,8 @@ void require_last_role(const LeaseTuple &lease) {
                                     : errhint("Ask an administrator to call lease_break().")));
 }
 
-// Returns true if the lease has a tenure or cooling time that the release may end. Errors: 42501 if
-// the lease is cooling and was last granted to another role.
+// Returns true if there is a tenure or cooling time that this kind of release may end. Errors:
+// 42501 for reopening another role's lease.
 bool may_release(LeaseTuple &lease, const Release &release, Usec now) {
     if (release.has_claim())
         return claim_status(lease, *release.claim, now) == ClaimStatus::holder;
@@ -73,10 +73,9 @@ bool may_release(LeaseTuple &lease, const Release &release, Usec now) {
     return true;
 }
 
-// Returns the row after the end of the tenure or cooling time. Chooses how the commit must survive
-// a crash.
+// Returns the row to write, and requests a synchronous commit if the release must survive a crash.
 Row released_row(const LeaseTuple &lease, const Release &release, Usec now) {
-    // The holder of a superseded tenure may work until its expiry.
+    // The holder of a superseded tenure may keep working until its expiry.
     const std::optional<Usec> available_from =
         release.kind == ReleaseKind::as_superseded
             ? lease.row.expiry
@@ -85,8 +84,9 @@ Row released_row(const LeaseTuple &lease, const Release &release, Usec now) {
         ereport(ERROR,
                 (errcode(ERRCODE_DATETIME_FIELD_OVERFLOW), errmsg("keep is out of range"),
                  errdetail("The lease would become available after the last possible timestamp.")));
-    // If a crash could undo a break, the broken tenure would be current again. Its holder may not
-    // know of the end, and neither may another session that has attached the lease.
+    // A crash that undoes the release revives the tenure. That is unsafe if its holder may not know
+    // of the release: after a break, or if another session has attached the lease. It would also
+    // cut short a cooling time that extends past the old expiry.
     if (!release.has_claim() || (lease.row.session_pid && !is_attached_here(lease.row)) ||
         *available_from > *lease.row.expiry)
         require_durable_commit();
@@ -96,7 +96,7 @@ Row released_row(const LeaseTuple &lease, const Release &release, Usec now) {
                          *available_from);
 }
 
-// Writes the next row. Returns false if the caller must look again.
+// Returns false if the caller must retry because of a concurrent change.
 bool write_release(LeaseTuple &lease, const Release &release, Usec now) {
     const bool broken = release.kind == ReleaseKind::by_administrator;
     const char *last_tenure = broken ? describe_tenure(lease.row) : "";
@@ -116,7 +116,7 @@ bool write_release(LeaseTuple &lease, const Release &release, Usec now) {
     return true;
 }
 
-// Reports the processes that lease_break() waits for.
+// Tells the administrator which backends lease_break() is about to wait for.
 void report_gate_holders(std::string_view name, const LOCKTAG &gate) {
     int count = 0;
     const VirtualTransactionId *holders = GetLockConflicts(&gate, gate_exclusive, &count);
@@ -138,7 +138,7 @@ void report_gate_holders(std::string_view name, const LOCKTAG &gate) {
                      errdetail_internal("%s.", detail.data)));
 }
 
-// Takes the gate and releases the lease. Returns false if the caller must find the row again.
+// Returns false, without the gate, if the caller must start over from the lookup.
 bool take_gate_and_release(LeaseTuple &lease, const Release &release) {
     const LOCKTAG gate = gate_tag(lease.name);
     if (!try_lock(gate, gate_exclusive)) {
@@ -162,13 +162,12 @@ bool take_gate_and_release(LeaseTuple &lease, const Release &release) {
         end_asynchronous_write();
         return true;
     }
-    // Releases the gate before waiting for the row, because the transaction that has locked the row
-    // may ask for the gate next.
+    // Give up the gate before waiting for the row, because the row's locker may need the gate next.
     release_lock(gate, gate_exclusive);
     if (status == RowStatus::locked && release.may_wait) {
         const Lockers lockers = lockers_of(lease);
         unpin_tuple(lease);
-        wait_for_lockers(lockers, {std::nullopt, true});
+        wait_for_lockers(lockers, {/*deadline=*/std::nullopt, /*lock_timeout=*/true});
     }
     return false;
 }
@@ -187,8 +186,8 @@ void warn_not_handed_over(std::string_view name, const char *reason) {
              errdetail_internal("%s", reason)));
 }
 
-// Returns false if there was nothing that the release may end. Returns nothing if another
-// transaction has prevented the release.
+// Returns true after a release, false if it was refused, and nullopt if another transaction
+// interfered and a retry may succeed.
 std::optional<bool> release_once(Table &table, std::string_view name, const Release &release) {
     CHECK_FOR_INTERRUPTS();
     LeaseTuple lease = find_tuple(table, name);
@@ -222,7 +221,8 @@ bool release_lease(Table &table, std::string_view name, const Claim &claim,
 
 std::optional<bool> release_unless_locked(Table &table, std::string_view name, const Claim &claim,
                                           std::optional<Usec> keep) {
-    return release_once(table, name, {ReleaseKind::by_holder, &claim, keep, {}, 0, false});
+    return release_once(table, name,
+                        {ReleaseKind::by_holder, &claim, keep, {}, 0, /*may_wait=*/false});
 }
 
 bool hand_over_lease(Table &table, std::string_view name, const Claim &claim,

@@ -1,6 +1,10 @@
-// Ends tenures and cooling times before their expiry.
-// Invariant: a release or break waits for the transactions that have passed a fence of the tenure.
-// It holds the gate until it commits.
+// Ends a tenure or a cooling time before its expiry.
+//
+// Every variant checks the row without a lock, takes the gate exclusively, checks again, and
+// writes. If the row is locked, it gives up the gate, waits for the locker, and starts over. Either
+// wait can raise a lock timeout, deadlock or cancel error.
+//
+// Invariant: a release waits for the tenure's fenced transactions, and holds the gate until commit.
 #ifndef LEASE_LEASE_RELEASE_HPP
 #define LEASE_LEASE_RELEASE_HPP
 
@@ -8,35 +12,33 @@
 
 namespace lease {
 
-// Releases the lease of the claimant. The lease becomes available at least `keep` after its grant.
-// Returns false, with a WARNING, if the claimant does not hold the lease. Errors: 22008 if no
-// timestamp can represent the end of `keep`; 55P03, 40P01, 57014 while it waits.
+// With `keep`, the lease is cooling until that long after its acquisition. Returns false, with a
+// WARNING, if the claim is rejected. Errors: 22008 if the end of `keep` is out of range.
 bool release_lease(Table &table, std::string_view name, const Claim &claim,
                    std::optional<Usec> keep);
 
-// Does the same, but returns nothing if it would have to wait for another transaction.
+// Like release_lease(), but returns nullopt instead of waiting for another transaction.
 std::optional<bool> release_unless_locked(Table &table, std::string_view name, const Claim &claim,
                                           std::optional<Usec> keep);
 
-// Gives the lease of the claimant to the successor, with a new token. Without a
-// successor, gives it to the first session in the queue. Returns false, with a WARNING, if the
-// claimant does not hold the lease, if no owner can accept it, or during a recovery period. Errors:
-// 55P03, 40P01, 57014 while it waits.
+// Passes the lease, with a new token, to `successor` or else to the head of the queue. Returns
+// false, with a WARNING, if the claim is rejected, if nobody can accept the lease, or during a
+// recovery period.
 bool hand_over_lease(Table &table, std::string_view name, const Claim &claim,
                      std::optional<std::string_view> successor);
 
-// Ends the current tenure if the claim has a larger token, in a recovery period. Such a token
-// proves that the server has forgotten the end of this tenure. The caller needs the tenure's role.
-// The lease is cooling until the expiry. Returns false if another transaction uses the lease, and
-// the call may not wait. Errors: 55P03, 40P01, 57014 while it waits.
+// Handles a failed renewal during a recovery period. A claim with a larger token than the row's
+// proves that the recovery brought back a tenure that had already ended. If the user has that
+// tenure's role, this ends it again, and leaves the lease cooling until its expiry. Returns false
+// only if another transaction is in the way and `may_wait` is false.
 bool end_superseded_tenure(Table &table, std::string_view name, const Claim &claim, bool may_wait);
 
-// Ends the tenure of any owner, or the cooling time. Returns false if the lease is available. A
-// NOTICE names the processes that the call waits for. Errors: 55P03, 40P01, 57014 while it waits.
+// Ends any owner's tenure, or the cooling time. Returns false if the lease is already available. If
+// the gate is locked, a NOTICE names its holders.
 bool break_lease(Table &table, std::string_view name);
 
-// Ends the cooling time, for the role that held the lease last. Returns false if the lease is not
-// cooling. Errors: 42501 for other roles; 55P03, 40P01, 57014 while it waits.
+// Ends the cooling time, and returns false if there is none. Errors: 42501 unless the user has the
+// privileges of the role that last held the lease.
 bool reopen_lease(Table &table, std::string_view name);
 
 } // namespace lease

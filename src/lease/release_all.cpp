@@ -8,8 +8,7 @@ namespace lease {
 
 namespace {
 
-// Reads the whole table, which has no index of the owners. Such an index would slow down each
-// grant.
+// Uses a sequential scan, because an index on the owner would slow down every grant.
 Names leases_of(Table &table, const Claim &claim) {
     const Snapshot snapshot = RegisterSnapshot(GetCatalogSnapshot(RelationGetRelid(table.heap)));
     const TableScanDesc scan = server::begin_table_scan(table.heap, snapshot);
@@ -43,7 +42,7 @@ Names release_all(Table &table, std::string_view owner) {
     const Claim claim{owner, std::nullopt};
     const Names found = sort_names(leases_of(table, claim)).names;
     check_gate_count(found.count);
-    // The caller is often not the holder, who would renew a tenure that a crash brings back.
+    // The caller is often not the holder, who would go on renewing if a crash undid the release.
     if (found.count > 0)
         require_durable_commit();
     Names released = {0, found.names};

@@ -8,9 +8,9 @@
 
 namespace lease {
 
-// Releases the leases that the owner holds, in the order of their names, and returns these names.
-// Leaves out leases that were granted to a role whose privileges the caller does not have. Errors:
-// 53200 for more than max_gates() leases; 55P03, 40P01, 57014 while it waits.
+// Releases the owner's leases in name order, and returns their names. Skips those granted to a role
+// whose privileges the user lacks. Errors: 53200 for more than max_gates() leases; lock timeout,
+// deadlock or cancel while waiting.
 Names release_all(Table &table, std::string_view owner);
 
 } // namespace lease

@@ -17,7 +17,7 @@ bool renew_lease(Table &table, const Request &request) {
         table, request.name, request.claim, any_row,
         [&](LeaseTuple &lease, Usec now) { return extend_tenure(lease, request, now); });
     if (!held)
-        end_superseded_tenure(table, request.name, request.claim, true);
+        end_superseded_tenure(table, request.name, request.claim, /*may_wait=*/true);
     return held;
 }
 
@@ -28,7 +28,7 @@ std::optional<bool> renew_unless_locked(Table &table, const Request &request) {
         LeaseTuple lease = find_tuple(table, request.name);
         if (claim_status(lease, request.claim, read_clock()) != ClaimStatus::holder) {
             unpin_tuple(lease);
-            if (!end_superseded_tenure(table, request.name, request.claim, false))
+            if (!end_superseded_tenure(table, request.name, request.claim, /*may_wait=*/false))
                 return std::nullopt;
             return false;
         }
@@ -48,7 +48,8 @@ bool extend_tenure(LeaseTuple &lease, const Request &request, Usec now) {
     const Usec ttl = request.ttl;
     const Usec expiry = expiry_after(now, ttl);
     choose_commit_level(*lease.table, &lease.row, ttl, now);
-    if (expiry < *lease.row.expiry) { // sessions that wait for the expiry must wake earlier
+    // If the expiry moves closer, backends whose sleep is based on the old one must wake up.
+    if (expiry < *lease.row.expiry) {
         wake_at_commit(gate_tag(lease.name));
         if (lease.row.session_pid)
             wake_keeper_at_commit(keeper_tag(RelationGetRelid(lease.table->heap)));
@@ -58,8 +59,8 @@ bool extend_tenure(LeaseTuple &lease, const Request &request, Usec now) {
         next.min_margin.reset(); // accepting a hand-over is not a late renewal
         wake_watchers_at_commit(gate_tag(lease.name));
     }
-    // Otherwise the keeper would release the lease soon after this call has told the owner that it
-    // holds the lease.
+    // Detach the lease from a dead session, or the keeper would release it right after we have
+    // reported a successful renewal.
     if (next.session_pid && !session_is_alive(next))
         next = row_after_detach(next);
     if (!change_row(lease, next))

@@ -1,5 +1,5 @@
-// Extends tenures.
-// Invariant: an expired tenure is never extended.
+// Renews leases. A renewal starts no tenure, so it takes no gate and does not wait for fences.
+// Invariant: an expired tenure is never renewed.
 #ifndef LEASE_LEASE_RENEW_HPP
 #define LEASE_LEASE_RENEW_HPP
 
@@ -7,24 +7,22 @@
 
 namespace lease {
 
-// Extends the tenure of the claimant, after waiting for transactions that have locked the row.
-// Returns false if the claimant does not hold the lease. Errors: 22008 if no timestamp can
-// represent the expiry; 55P03, 40P01, 57014 while it waits.
+// Waits for any row lock, and renews the lease. Returns false if the claim is rejected. Errors:
+// 22008 if the expiry is out of range; lock timeout, deadlock or cancel while waiting.
 bool renew_lease(Table &table, const Request &request);
 
-// Does the same, but returns nothing if it would have to wait for another transaction.
+// Like renew_lease(), but returns nullopt instead of waiting for another transaction.
 std::optional<bool> renew_unless_locked(Table &table, const Request &request);
 
-// Extends a tenure whose row is ready for the change. Returns false if another transaction has
-// changed the row first.
+// Writes the renewal, once the caller has called prepare_change() and checked the claim at `now`.
+// Returns false after a concurrent update.
 bool extend_tenure(LeaseTuple &lease, const Request &request, Usec now);
 
-// Returns the row after a renewal. Updates the name of the role if the role was renamed, because
-// sessions that start later know only the new name.
+// Like row_after_extension(), but also stores the new name of a renamed role, because backends that
+// start later cannot resolve the old one.
 Row row_after_renewal(const Row &row, Usec ttl, Usec expiry, Usec now);
 
-// Returns the end of a tenure that is granted or renewed at `now`. Errors: 22008 if no timestamp
-// can represent it.
+// Returns now + ttl. Errors: 22008 if that is out of range.
 Usec expiry_after(Usec now, Usec ttl);
 
 } // namespace lease

@@ -1,6 +1,12 @@
-// Finds out whether the snapshot of a REPEATABLE READ or SERIALIZABLE transaction shows what
-// earlier holders wrote. Invariant: a fence passes only if the snapshot shows all that was
-// committed before the grant.
+// Detects a REPEATABLE READ or SERIALIZABLE snapshot that hides what earlier holders wrote. We read
+// dist_lock outside that snapshot, so a transaction can hold a lease and still see the protected
+// data as it was before the previous holder finished.
+//
+// If another transaction made the grant, our snapshot must show its token. If we make it ourselves,
+// we judge the snapshot at that moment, and remember the result for later fences.
+//
+// Invariant: a fence passes only if the snapshot shows all that earlier holders committed before
+// the grant.
 #ifndef LEASE_LEASE_SNAPSHOT_HPP
 #define LEASE_LEASE_SNAPSHOT_HPP
 
@@ -8,16 +14,15 @@
 
 namespace lease {
 
-// Notes a grant by this transaction. Call this while the gate is held, before the new row is
-// written. `lease` has the last tenure.
+// Call this with the gate held, while `lease` still has the previous tenure.
 void record_own_grant(const LeaseTuple &lease, std::int64_t token);
 
-// Warns after a noted grant if the transaction goes on without seeing all that the last holder
-// wrote.
+// After record_own_grant(): warns if the snapshot is likely to hide the previous holder's writes,
+// unless the transaction ends with this statement.
 void warn_of_old_snapshot(std::string_view name, std::int64_t token);
 
-// Does the same if another transaction has started the tenure after the snapshot, as a hand-over
-// does.
+// Gives the same warning if another transaction made the grant after our snapshot was taken, as in
+// a hand-over.
 void warn_of_unseen_grant(Table &table, std::string_view name, std::int64_t token);
 
 // Returns true if the snapshot may hide writes from before the tenure with this token.

@@ -1,6 +1,5 @@
-// Draws fencing tokens.
-// Invariant: a new token of a lease is larger than all earlier tokens of the lease, also after its
-// row was deleted.
+// Generates fencing tokens from one sequence that all leases share.
+// Invariant: a lease's new token is larger than all its earlier ones, even if its row was deleted.
 #ifndef LEASE_LEASE_TOKENS_HPP
 #define LEASE_LEASE_TOKENS_HPP
 
@@ -9,16 +8,17 @@
 
 namespace lease {
 
-// Draws the next token of a lease. `row` is null if the lease has no row. The caller holds the gate
-// of the lease, and has checked has_next_token().
+// Returns a token above that of `row`, which is null for a new lease. The caller has checked
+// has_next_token() and, for a grant, holds the gate.
 std::int64_t generate_token(const Table &table, const Row *row);
 
-// Advances the sequence to the clock, as CREATE EXTENSION does. So tokens that the server has
-// forgotten are not issued again. The caller holds the lock of the sequence.
+// Skips the tokens that a recovery may have lost, by advancing the sequence to at least the Unix
+// time in microseconds, where CREATE EXTENSION also starts it. The caller holds the sequence_tag()
+// lock.
 void advance_tokens(const Table &table);
 
-// Returns false if the token in the row was set manually and leaves too few tokens above it. The
-// lease then gets no new tenure, and its row must stay.
+// Returns false if a manually set token is too close to the bigint maximum. Such a lease can be
+// neither granted nor purged.
 bool has_next_token(const Row &row);
 
 } // namespace lease

@@ -11,10 +11,10 @@ namespace lease {
 
 namespace {
 
-// The column objsubid of pg_locks, in which advisory locks of users have 1 or 2.
+// Shown as pg_locks.objsubid. PostgreSQL's advisory lock functions use only 1 and 2.
 enum TagKind : uint16 {
     lock_kind_gate = 27649,
-    lock_kind_queue = 27650, // the view `leases` has this number, too
+    lock_kind_queue = 27650, // also hard-coded in the view `leases`
     lock_kind_watch = 27651,
     lock_kind_sequence = 27652,
     lock_kind_keeper = 27653,
@@ -50,11 +50,13 @@ Digest digest_of(std::string_view name) {
     return {big_endian(digest), big_endian(digest + 4)};
 }
 
-// One call needs the tags of a name several times, and its release usually follows soon.
+// A call needs a name's tag several times, and the release usually follows soon. Without this
+// cache, hashing would cost a fifth of a batch's instructions.
 using Digests = NameCache<Digest, 256>;
 Digests digests;
 const Digests::Entry *last_lookup;
 
+// Error context callback. A tag holds only a hash, so the name comes from the last gate_tag() call.
 void add_lease_to_context(void *tag) {
     const auto *awaited = (const LOCKTAG *)tag;
     if (last_lookup != nullptr && lease_lock_of(*awaited) != LeaseLock::none &&
@@ -97,7 +99,7 @@ LOCKTAG attach_tag(Oid table) {
 }
 
 LOCKTAG session_tag(int pid, TimestampTz start) {
-    // Sessions with the same process ID start minutes apart, so 32 bits distinguish them.
+    // Sessions with the same PID start minutes apart, so 32 bits are enough to tell them apart.
     return tag_of((uint32)pid, (uint32)(start ^ (start >> 32)), lock_kind_session);
 }
 
@@ -124,8 +126,9 @@ bool is_same_lease(const LOCKTAG &one, const LOCKTAG &other) {
     return one.locktag_field2 == other.locktag_field2 && one.locktag_field3 == other.locktag_field3;
 }
 
-// The lock table can grow into spare shared memory. With the default settings of PostgreSQL 15, it
-// is made for 7,808 locks, and is full at about 12,700.
+// The lock table can outgrow its nominal size by using spare shared memory. With the defaults of
+// PostgreSQL 15, it is sized for 7,808 locks and fills up at about 12,700. We therefore allow a
+// third more than the nominal size, but rely on spare memory only up to 10,000 locks.
 int max_gates() {
     constexpr int64 spare_memory_cap = 10000;
     const int64 size = (int64)max_locks_per_xact * (MaxBackends + max_prepared_xacts);
@@ -148,6 +151,8 @@ bool try_lock(const LOCKTAG &tag, LOCKMODE mode) {
     LockAcquireResult result = LOCKACQUIRE_NOT_AVAIL;
     with_transaction_owner([&] {
         result = LockAcquire(&tag, mode, false, true);
+        // If we are upgrading our own fence and nobody else holds the gate, only waiters are in the
+        // way, so a blocking request is granted immediately.
         if (server::nowait_fails_behind_waiters && result == LOCKACQUIRE_NOT_AVAIL &&
             server::holds_lock(tag, gate_shared) && !is_held_by_transaction(tag, mode))
             result = LockAcquire(&tag, mode, false, false);

@@ -1,8 +1,13 @@
-// The gate of a lease, and the other locks of the extension in PostgreSQL's lock manager. A
-// transaction holds a gate until it ends. So a new tenure begins only after the transactions of the
-// last tenure have ended.
-// Invariant: no session waits for a row while it holds a gate in exclusive mode. Only unique
-// indexes that an administrator has added can make it wait, for a row with the same values.
+// The extension's heavyweight locks, above all the gate of each lease.
+//
+// A fence takes the gate in shared mode, and a grant, release or break takes it exclusively. All
+// keep it until their transaction ends, so a new tenure cannot begin while a fenced transaction of
+// the previous one can still commit. A row lock would cost every fence an XID and WAL, and there
+// may be no row to lock.
+//
+// Invariant: no backend waits for a lease's row lock while it holds the gate exclusively, because
+// the row's locker may need the gate next. The exception is a uniqueness check in an index that an
+// administrator has added.
 #ifndef LEASE_LOCKS_GATE_HPP
 #define LEASE_LOCKS_GATE_HPP
 
@@ -12,19 +17,19 @@
 
 namespace lease {
 
-// The tags are in the space of advisory locks. Their fourth field (pg_locks.objsubid) differs from
-// that of advisory locks of users. A tag has the first 8 bytes of the name's SHA-256. So no user
-// can choose a name that has the gate of another lease.
+// Extensions cannot add lock types, so these are advisory lock tags, with a fourth field
+// (pg_locks.objsubid) that pg_advisory_lock() cannot produce. A lease's tags contain the first 8
+// bytes of the SHA-256 of its name, so nobody can craft a name that shares another lease's gate.
 LOCKTAG gate_tag(std::string_view name);
-LOCKTAG queue_tag(const LOCKTAG &gate);          // the first waiting session holds it
-LOCKTAG watch_tag(const LOCKTAG &gate);          // sessions that watch the lease share it
-LOCKTAG sequence_tag();                          // for a session that advances the token sequence
-LOCKTAG keeper_tag(Oid table);                   // the keeper of the table holds it
-LOCKTAG attach_tag(Oid table);                   // keeps the keeper from ending during an attach
-LOCKTAG session_tag(int pid, TimestampTz start); // a session with attached leases holds it
-LOCKTAG purge_tag(TransactionId xid);            // the transaction holds it if it is a purge
+LOCKTAG queue_tag(const LOCKTAG &gate);          // held by the head of the lease's queue
+LOCKTAG watch_tag(const LOCKTAG &gate);          // shared by the backends in lease_watch()
+LOCKTAG sequence_tag();                          // serializes setval() on our sequences
+LOCKTAG keeper_tag(Oid table);                   // held by the table's keeper
+LOCKTAG attach_tag(Oid table);                   // keeps the keeper from exiting during an attach
+LOCKTAG session_tag(int pid, TimestampTz start); // held by a session that has attached leases
+LOCKTAG purge_tag(TransactionId xid);            // marks this transaction as a purge
 
-// What a lock means for a lease of this database.
+// Classifies a tag from the lock table. `none` is anything but a per-lease lock in this database.
 enum class LeaseLock { none, gate, queue, watch };
 LeaseLock lease_lock_of(const LOCKTAG &tag);
 bool is_same_lease(const LOCKTAG &one, const LOCKTAG &other);
@@ -33,37 +38,40 @@ inline bool is_same_tag(const LOCKTAG &one, const LOCKTAG &other) {
     return memcmp(&one, &other, sizeof(LOCKTAG)) == 0;
 }
 
-// A fence takes the gate in shared mode. A grant, release or break takes it in exclusive mode.
 constexpr LOCKMODE gate_shared = RowShareLock;
 constexpr LOCKMODE gate_exclusive = ExclusiveLock;
 
-// Modes of the attach tag. Many sessions can attach leases at once, and one of them starts the
-// keeper. The keeper ends only while no session attaches a lease.
+// Modes of the attach lock. Every attaching transaction holds attach_shared. The one that starts
+// the keeper also takes attach_starter, which conflicts with itself but not with attach_shared. An
+// idle keeper needs attach_exclusive to exit.
 constexpr LOCKMODE attach_shared = RowExclusiveLock;
 constexpr LOCKMODE attach_starter = ShareUpdateExclusiveLock;
 constexpr LOCKMODE attach_exclusive = ExclusiveLock;
 
-// Returns how many gates one call may take. A full lock table would make queries of all sessions
-// fail.
+// Returns how many gates one call may take. The limit protects the shared lock table, because
+// queries in all sessions fail once it is full.
 int max_gates();
 
-// Raises error 53200 for more gates than that.
+// Raises ERRCODE_OUT_OF_MEMORY if `count` exceeds max_gates().
 void check_gate_count(int count);
 
-// Takes the lock unless another session holds it in a conflicting mode. Never waits.
+// Takes a transaction-level lock if that is possible without waiting.
 bool try_lock(const LOCKTAG &tag, LOCKMODE mode);
 
-// Waits for the lock and takes it. Errors: 55P03 after lock_timeout, 40P01, 57014. Their context
-// names the lease, and so do the messages of log_lock_waits.
+// Takes a transaction-level lock, waiting if necessary. Errors: lock timeout, deadlock or cancel
+// while waiting. These errors and the messages of log_lock_waits name the lease in their CONTEXT,
+// if it was the last one passed to gate_tag().
 void take_lock(const LOCKTAG &tag, LOCKMODE mode);
 
 // Releases the lock before the end of the transaction.
 void release_lock(const LOCKTAG &tag, LOCKMODE mode);
 
-// Returns true if a transaction of another session holds the lock in a conflicting mode.
+// Returns true if another backend holds a lock that conflicts with `mode`. Takes no lock, but
+// misses a holder that is between transactions, because GetLockConflicts() reports VXIDs.
 bool is_held_by_transaction(const LOCKTAG &tag, LOCKMODE mode);
 
-// Returns true if another session holds the lock in exclusive mode, also outside of a transaction.
+// Returns true if another backend holds the lock exclusively, even between transactions. Finds out
+// by briefly taking ShareLock.
 bool is_held_by_session(const LOCKTAG &tag);
 
 } // namespace lease

@@ -1,5 +1,5 @@
-// Locks that belong to the current (sub)transaction.
-// Invariant: such a lock lasts until the (sub)transaction ends or is rolled back.
+// Assigns heavyweight locks to the (sub)transaction's resource owner instead of the portal's.
+// Invariant: such a lock follows the (sub)transaction that took it, whatever happens to the portal.
 #ifndef LEASE_LOCKS_RESOURCE_OWNER_HPP
 #define LEASE_LOCKS_RESOURCE_OWNER_HPP
 
@@ -7,13 +7,14 @@
 
 namespace lease {
 
-// Calls `callback`, which takes or releases locks of the (sub)transaction. Without this, a cursor
-// that calls the function would own the locks:
-// - PostgreSQL would release them when the cursor fails, even in a later savepoint. Then a passed
-//   fence would have no gate, and VACUUM FULL would miss an uncommitted grant.
-// - PostgreSQL would keep them after a rollback to a savepoint in which the cursor was read.
-// The lock on a table with a lease_fenced() trigger belongs to PostgreSQL, and still behaves so.
-// After an error, the code that ends the (sub)transaction restores CurrentResourceOwner.
+// Runs `callback`, which takes or releases locks, under CurTransactionResourceOwner. If we are
+// called from a cursor, its portal would otherwise own the locks, with two consequences:
+// - They would be released when the cursor fails, even in a later savepoint. A fenced transaction
+//   would then lose its gate, and VACUUM FULL would miss an uncommitted grant.
+// - They would survive the rollback of the savepoint in which the cursor was fetched.
+//
+// This does not cover the lock on a user's table with a lease_fenced() trigger, which PostgreSQL
+// takes itself. After an error, (sub)transaction abort resets CurrentResourceOwner.
 template <typename Callback> void with_transaction_owner(Callback callback) {
     const ResourceOwner caller = CurrentResourceOwner;
     CurrentResourceOwner = CurTransactionResourceOwner;
@@ -21,7 +22,7 @@ template <typename Callback> void with_transaction_owner(Callback callback) {
     CurrentResourceOwner = caller;
 }
 
-// The locks of dist_lock.
+// Relation locks with that owner, used for dist_lock.
 inline void lock_table(Oid relation, LOCKMODE mode) {
     with_transaction_owner([&] { LockRelationOid(relation, mode); });
 }

@@ -4,8 +4,9 @@ namespace lease {
 
 namespace {
 
-// DISCARD ALL releases the session's lock, and a pooler then gives the session to another client.
-// So the leases that are attached afterwards get a start time that is a microsecond later.
+// DISCARD ALL releases the session lock, and a pooler then gives the backend to another client. We
+// advance the start time by a microsecond in that case, so that taking the lock again does not
+// revive the previous client's attachments.
 Usec session_start = 0;
 
 } // namespace
@@ -38,7 +39,7 @@ LOCKTAG own_session_tag() {
 void hold_session_lock() {
     const LOCKTAG session = own_session_tag();
     if (!server::holds_lock(session, ExclusiveLock))
-        LockAcquire(&session, ExclusiveLock, true, false);
+        LockAcquire(&session, ExclusiveLock, /*sessionLock=*/true, /*dontWait=*/false);
 }
 
 } // namespace lease

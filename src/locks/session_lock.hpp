@@ -1,5 +1,6 @@
-// How other processes see whether a session that has attached leases still exists.
-// Invariant: such a session holds a lock until it ends or runs DISCARD ALL.
+// Lets other backends check whether the session that attached a lease is still alive. The lease's
+// row identifies the session by PID and start time, which also form the tag of a lock.
+// Invariant: the session holds that lock, at session level, until it exits or runs DISCARD ALL.
 #ifndef LEASE_LOCKS_SESSION_LOCK_HPP
 #define LEASE_LOCKS_SESSION_LOCK_HPP
 
@@ -7,20 +8,18 @@
 
 namespace lease {
 
-// Chooses the start time that identifies this session, with its process ID, in the rows of the
-// leases that it attaches next.
+// Chooses the start time that identifies this session. Call it before attaching a lease.
 void identify_session();
 
-// Returns the next row, attached to this session.
+// Returns a copy of the row that is attached to this session.
 Row row_attached_here(const Row &row);
 
-// Returns true if the row is attached to this session.
 bool is_attached_here(const Row &row);
 
-// Returns true if the session exists to which the row is attached.
+// Checks the session that the row is attached to. The row must have a session_pid.
 bool session_is_alive(const Row &row);
 
-// The lock of this session. hold_session_lock() takes it until the session ends.
+// This session's lock. hold_session_lock() takes it unless it is already held.
 LOCKTAG own_session_tag();
 void hold_session_lock();
 

@@ -7,8 +7,8 @@ extern "C" {
 
 namespace lease {
 
-// The main shared memory has a small reserve, which is enough for the handle of the segment.
-// GetNamedDSMSegment() does the same, but only since PostgreSQL 17.
+// The DSM handle lives in the main shared memory segment, whose slack is enough for it.
+// GetNamedDSMSegment() would do this job, but exists only since PostgreSQL 17.
 void *attach_shared_memory(const char *name, Size size, void (*initialize)(void *)) {
     LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
     bool found = false;

@@ -1,5 +1,5 @@
-// Memory that all sessions share, without shared_preload_libraries.
-// Invariant: the first session that needs a segment creates it, and it lasts until the server ends.
+// Named DSM segments, which provide shared memory without shared_preload_libraries.
+// Invariant: the first backend that needs a segment creates it, and it stays pinned until shutdown.
 #ifndef LEASE_LOCKS_SHARED_MEMORY_HPP
 #define LEASE_LOCKS_SHARED_MEMORY_HPP
 
@@ -7,9 +7,9 @@
 
 namespace lease {
 
-// Returns the address of the segment with this name, which is valid until the session ends. Call
-// it only until it has succeeded. `initialize` fills a new segment. Errors: those of the server if
-// it cannot create or map the segment, such as 53200.
+// Maps the named segment for the rest of the session, and calls `initialize` if it is new. Keep the
+// address, because a backend cannot attach twice. Errors: those of dsm_create() and dsm_attach(),
+// such as out of memory.
 void *attach_shared_memory(const char *name, Size size, void (*initialize)(void *));
 
 } // namespace lease

@@ -1,4 +1,4 @@
-// Runs work in a subtransaction, which can undo it.
+// Runs a callback in an internal subtransaction.
 #ifndef LEASE_LOCKS_SUBTRANSACTION_HPP
 #define LEASE_LOCKS_SUBTRANSACTION_HPP
 
@@ -6,9 +6,9 @@
 
 namespace lease {
 
-// Keeps the effects and locks of `work` if it returns true. Undoes them if it returns false or
-// raises an error. The error is raised again, unless `is_expected` returns true for it. Returns
-// whether the effects were kept. `work` must close all that it opens.
+// Commits the subtransaction, keeping its locks, if `work` returns true. Rolls it back if `work`
+// returns false or raises an error, which is rethrown unless `is_expected` accepts it. Returns true
+// after a commit. `work` must close everything that it opens.
 template <typename Work>
 bool in_subtransaction(Work work, bool (*is_expected)(const ErrorData &) = nullptr) {
     const MemoryContext context = CurrentMemoryContext;

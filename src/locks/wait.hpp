@@ -1,4 +1,7 @@
-// Waits in PostgreSQL's lock manager, which handles deadlocks, timeouts and cancel requests.
+// Waits for a heavyweight lock or a transaction, with a deadline.
+//
+// The lock manager provides deadlock detection and query cancel, but no timed wait. We implement a
+// deadline by overriding lock_timeout and catching its error in a subtransaction.
 #ifndef LEASE_LOCKS_WAIT_HPP
 #define LEASE_LOCKS_WAIT_HPP
 
@@ -10,8 +13,7 @@
 
 namespace lease {
 
-// Returns the time of the server's clock, in microseconds. SQL's now() would return the start of
-// the transaction.
+// The clock that all leases use: clock_timestamp(), because now() stands still in a transaction.
 inline Usec read_clock() {
     return GetCurrentTimestamp();
 }
@@ -19,17 +21,17 @@ inline Usec read_clock() {
 // Returns true if this process has a client, and the platform reports when its socket is closed.
 bool can_detect_disconnect();
 
-// How long a wait may last.
 struct WaitLimit {
-    std::optional<Usec> deadline; // the wait then ends without an error
-    bool lock_timeout = false;    // the session's lock_timeout also ends the wait, with error 55P03
-    // The session waits for its turn or for a change, which may take hours. log_lock_waits does not
-    // report such a wait, and the session exits if its client disconnects.
+    std::optional<Usec> deadline; // reaching it ends the wait without an error
+    bool lock_timeout = false;    // also honor the session's lock_timeout, with its usual error
+
+    // Set for queueing and watching, where waiting for hours is normal. log_lock_waits does not
+    // report such a wait, and the backend exits if its client disconnects.
     bool is_routine = false;
 };
 
-// These functions return false if the deadline has ended the wait. Errors: 55P03 after
-// lock_timeout, 40P01, 57014.
+// These return false at the deadline. wait_for_lock() holds the lock if it returns true. Errors:
+// lock timeout (55P03), deadlock (40P01) or cancel (57014).
 bool wait_for_lock(const LOCKTAG &tag, LOCKMODE mode, const WaitLimit &limit);
 bool wait_for_transaction(TransactionId xid, const WaitLimit &limit);
 bool wait_for_transaction(const VirtualTransactionId &transaction, const WaitLimit &limit);

@@ -11,19 +11,19 @@ struct WakeUp {
     bool held_by_keeper;
 };
 
-// One of these holders. They are found before the commit, because a failed allocation after the
-// commit would be a PANIC.
+// A backend to wake. These are collected before the commit, because running out of memory after it
+// would be a PANIC.
 struct Sleeper {
     Sleeper *next;
     PGPROC *process;
 };
 
-// Both lists are in the memory context of the transaction.
+// Both lists are in TopTransactionContext.
 WakeUp *wake_ups;
 Sleeper *sleepers;
 
-// Calls `visit` with each process that holds the lock. A keeper is not found in the microseconds
-// between two of its transactions, so this looks for it several times.
+// GetLockConflicts() misses the keeper in the microseconds between two of its transactions, when it
+// has no VXID, so the lookup is retried for the keeper lock.
 template <typename Visit> void for_each_holder(const WakeUp &wake_up, Visit visit) {
     int count = 0;
     VirtualTransactionId *holders = GetLockConflicts(&wake_up.tag, ExclusiveLock, &count);
@@ -44,8 +44,8 @@ void add_sleeper(PGPROC *process) {
     sleepers = sleeper;
 }
 
-// Looks at the last three locks only. This keeps the list short if a transaction changes one lease
-// many times.
+// A cheap duplicate check. Comparing the last three entries is enough to keep the list short when a
+// transaction changes one lease many times.
 bool was_just_added(const LOCKTAG &tag) {
     int compared = 0;
     for (const WakeUp *last = wake_ups; last != nullptr && compared < 3; last = last->next) {
@@ -65,7 +65,7 @@ void before_commit() {
     MemoryContextSwitchTo(caller);
 }
 
-// A process that has ended, or serves another session now, wakes once without need.
+// A PGPROC may have been freed or reused by now, which at worst causes a spurious wake-up.
 void wake_sleepers() {
     for (const Sleeper *sleeper = sleepers; sleeper != nullptr; sleeper = sleeper->next)
         SetLatch(&sleeper->process->procLatch);
@@ -80,8 +80,8 @@ void on_transaction_event(XactEvent event, void *) {
         sleepers = nullptr;
 }
 
-// Wakes after the release of the locks. Otherwise the woken session would have to wait for the
-// gate.
+// XACT_EVENT_COMMIT would be too early: we still hold the gate then, so a woken backend would block
+// on it.
 void on_locks_released(ResourceReleasePhase phase, bool, bool is_top_level, void *) {
     if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !is_top_level)
         return;

@@ -1,8 +1,13 @@
-// Wakes the sessions that wait for a change of a lease: the first in its queue, and those that
-// watch it. Also wakes the keeper.
-// Invariant: before a session reads the row and goes to sleep, it takes a lock of the lease. The
-// holders of that lock are the processes to wake, so no shared memory is needed. A session that
-// misses a wake-up reads the row again after a second.
+// Sets the latches of backends that sleep until a lease changes: the head of its queue, the
+// backends in lease_watch(), and the keeper.
+//
+// Invariant: a backend takes the queue, watch or keeper lock before it reads the row and sleeps.
+// The lock table thus tells us whom to wake, and we need no shared memory of our own. A writer
+// looks up the lock holders just before it commits, and sets their latches after releasing its
+// locks.
+//
+// Manual changes to dist_lock and COMMIT PREPARED wake nobody. A waiter or watcher that misses a
+// wake-up reads the row again after a second.
 #ifndef LEASE_LOCKS_WAKE_HPP
 #define LEASE_LOCKS_WAKE_HPP
 
@@ -10,21 +15,21 @@
 
 namespace lease {
 
-// Registers callbacks. Called once, when the library is loaded.
+// Called once, from _PG_init().
 void register_wake_callbacks();
 
-// Wakes the first session in the queue and the watching sessions when this transaction commits.
+// Wakes the head of the queue and the watchers when this transaction commits.
 void wake_at_commit(const LOCKTAG &gate);
 
-// Wakes only the watching sessions. This is enough after a grant, which goes to the first session
-// in the queue, or happens while the queue is empty.
+// Wakes only the watchers. That is enough after a grant, because either the queue is empty or we
+// are its head.
 void wake_watchers_at_commit(const LOCKTAG &gate);
 
-// Wakes the keeper that holds the lock `tag`, when this transaction commits or at once.
+// `tag` is the result of keeper_tag().
 void wake_keeper_at_commit(const LOCKTAG &tag);
 void wake_keeper_now(const LOCKTAG &tag);
 
-// Returns true if another session waits in the queue of the lease.
+// Returns true if another backend is at the head of the lease's queue.
 bool has_waiters(const LOCKTAG &gate);
 
 } // namespace lease

@@ -14,7 +14,7 @@ uint32 hash_of(Oid function) {
     return GetSysCacheHashValue1(PROCOID, ObjectIdGetDatum(function));
 }
 
-// Returns the function with this name and these arguments in the schema of the called function.
+// Looks up a function in the same schema as `called`.
 Oid sibling_function(Oid called, const char *name, std::initializer_list<Oid> arguments) {
     return GetSysCacheOid3(
         PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(name),
@@ -22,8 +22,8 @@ Oid sibling_function(Oid called, const char *name, std::initializer_list<Oid> ar
         ObjectIdGetDatum(get_func_namespace(called)));
 }
 
-// Returns true if the statement calls a function other than lease_fence() and lease_token() that is
-// not built in. Plans list the hashes of such functions.
+// Returns true if the plan uses any function besides built-in ones, lease_fence() and
+// lease_token(). The planner records each user-defined function in invalItems, by syscache hash.
 bool calls_other_functions(const PlannedStmt *statement, Oid fence) {
     const uint32 own[] = {hash_of(fence),
                           hash_of(sibling_function(fence, "lease_token", {TEXTOID, TEXTOID}))};
@@ -49,15 +49,15 @@ void require_execute(Oid called, const char *name, std::initializer_list<Oid> ar
 } // namespace
 
 bool is_autocommit_statement() {
-    // SPI is connected if a function runs the statement.
+    // SPI is connected if a function is running the statement. Unregistering a relation that does
+    // not exist tests for that without side effects.
     return !IsTransactionBlock() && !(MyXactFlags & XACT_FLAGS_PIPELINING) &&
            SPI_unregister_relation("") == SPI_ERROR_UNCONNECTED;
 }
 
 bool is_autocommit_read_only_query(Oid fence) {
     const Portal portal = ActivePortal;
-    // The portal has no columns yet while the executor starts, which calls functions to prune
-    // partitions.
+    // tupDesc is still null if we are called for partition pruning during executor startup.
     if (!is_autocommit_statement() || portal == nullptr || portal->strategy != PORTAL_ONE_SELECT ||
         portal->tupDesc == nullptr)
         return false;
@@ -75,7 +75,9 @@ void require_execute_on_renew(Oid called) {
 }
 
 void require_execute_on_release(Oid called) {
-    static Oid release_oid = InvalidOid; // saves the lookup for lease_release() itself
+    // lease_release() shares its C function with lease_release_nowait(). The executor has already
+    // checked the former, so remember its OID to skip the lookup.
+    static Oid release_oid = InvalidOid;
     if (called == release_oid)
         return;
     const std::initializer_list<Oid> arguments = {TEXTOID, TEXTOID, INTERVALOID, INT8OID};

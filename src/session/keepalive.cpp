@@ -18,13 +18,13 @@ namespace lease {
 namespace {
 
 constexpr int probes = 3;
-// A limit is the number of seconds for which the client's machine may be unresponsive.
+// Timeouts are the number of seconds for which the client's machine may be unresponsive.
 constexpr int min_timeout = 1 + probes;
 constexpr int max_timeout = 3600;
 constexpr int no_timeout = PG_INT32_MAX;
 
 struct AttachedLeases {
-    int leases = 0;        // includes those that the keeper or another session has ended
+    int leases = 0;        // too high if the keeper or another session has released some
     int pending_delta = 0; // added to `leases` if the open transaction commits
     int timeout = no_timeout;
     LOCKTAG session = {};
@@ -43,9 +43,9 @@ tcp_info connection_state() {
     return info;
 }
 
-// Closes the connection if sent data has gone unacknowledged for the limit. Linux sends no
+// Closes the connection if sent data has gone unacknowledged for the timeout. Linux sends no
 // keepalives in that state, and would retransmit for 15 minutes. TCP_USER_TIMEOUT is no
-// alternative, because it also disconnects a client that reads slowly. Runs as a signal handler.
+// alternative, because it also disconnects a client that reads slowly. Runs in the SIGALRM handler.
 void close_if_unacknowledged() {
     const tcp_info info = connection_state();
     if (tcp_keepalives_idle == 0 && tcp_user_timeout == 0 && info.tcpi_retransmits > 1 &&
@@ -77,6 +77,7 @@ void lower_if_default(int setting, int value, int (*get)(struct Port *),
         set(value, MyProcPort);
 }
 
+// Splits the timeout so that idle + probes * interval adds up to it.
 void lower_keepalives(int timeout) {
     const int interval = Max(1, timeout / (2 * probes));
     lower_if_default(tcp_keepalives_idle, timeout - probes * interval, pq_getkeepalivesidle,
@@ -92,8 +93,8 @@ void restore_keepalives() {
     pq_setkeepalivescount(tcp_keepalives_count, MyProcPort);
 }
 
-// Sets the keepalives and the timer for this limit. That is needed even if the limit is unchanged,
-// because RESET restores the keepalives, and an error stops the timer.
+// Sets the keepalives and arms the timer. That is needed even if the timeout is unchanged, because
+// RESET restores the keepalives, and error recovery disables all timers.
 void apply_timeout(int timeout) {
     if (timeout != active_timeout) {
         restore_keepalives();
@@ -104,7 +105,7 @@ void apply_timeout(int timeout) {
         return;
     lower_keepalives(timeout);
     if (!get_timeout_active(timer)) {
-        const int period = timeout * 250; // milliseconds
+        const int period = timeout * 250; // a quarter of the timeout, in milliseconds
         enable_timeout_every(timer, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), period),
                              period);
     }

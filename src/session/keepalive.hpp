@@ -1,4 +1,7 @@
-// Detects a client whose machine has lost power or network, which leaves its connection open.
+// Detects a client whose machine has lost power or network. Its TCP connection stays open, so the
+// backend would keep its position in a queue, or its attached leases. We shorten the socket's
+// keepalive times to close such a connection after about one TTL.
+//
 // Invariant: only tcp_keepalives_* settings of 0 (the operating system's default) are overridden,
 // except for at most 2 seconds in client_is_reachable().
 #ifndef LEASE_SESSION_KEEPALIVE_HPP
@@ -10,17 +13,17 @@
 
 namespace lease {
 
-// Returns the socket of the session's client, which must exist.
+// The backend must have a client.
 int client_socket();
 
-// The following functions do nothing for a client that comes through a Unix socket.
+// The following functions have no effect on a Unix-domain socket.
 
-// Ends the connection when the machine has not answered for about the ttl, but for at least 4
-// seconds and at most an hour. Lasts until the transaction ends.
+// Until the transaction ends, closes the connection if the client's machine is unresponsive for
+// about `ttl`, clamped to between 4 seconds and an hour.
 void set_client_timeout(Usec ttl);
 
-// Does the same for an attached lease. Lasts until the session has detached as many leases as it
-// has attached, or has lost its lock `session`, which DISCARD ALL releases.
+// Like set_client_timeout(), but lasts until each call has been matched by count_detached_lease(),
+// or until DISCARD ALL releases the lock `session`.
 void set_client_timeout_while_attached(Usec ttl, const LOCKTAG &session);
 void count_detached_lease();
 

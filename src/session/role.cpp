@@ -6,24 +6,23 @@ namespace lease {
 
 namespace {
 
-// The last current user. With many sessions, a lookup in the system cache takes longer than reading
-// the row of the lease.
+// Caches the current user's name. With many backends, a syscache lookup takes longer than reading
+// the lease's row.
 struct CachedUser {
     Oid role;
     NameData name;
-    bool stale; // a role was altered after or during the lookup
+    bool stale; // pg_authid was invalidated during or after the lookup
 };
 
 CachedUser cached_user;
 
-// The role that had a name when this process last saw the name. ALTER ROLE .. RENAME does not
-// change the names in the rows.
+// The role that a name last resolved to. It survives invalidations, so that we can follow a rename.
 struct SeenRole {
     Oid role;
     NameData name;
 };
 
-// A power of two. Names with the same hash replace each other.
+// The cache is direct-mapped by the name's hash, and its size is a power of two.
 constexpr uint32 seen_size = 64;
 
 SeenRole seen[seen_size];
@@ -32,12 +31,11 @@ SeenRole &entry_for(std::string_view name) {
     return seen[hash_bytes((const unsigned char *)name.data(), (int)name.size()) % seen_size];
 }
 
-// Returns the role that had this name before it was renamed. Returns InvalidOid if the role was
-// dropped or is unknown.
+// Returns InvalidOid if the role is unknown or was dropped.
 Oid role_formerly_named(std::string_view name) {
     const SeenRole &entry = entry_for(name);
-    const char *session_user =
-        GetConfigOption("session_authorization", true, false); // keeps the old name
+    // This setting still has the session user's old name after a rename.
+    const char *session_user = GetConfigOption("session_authorization", true, false);
     Oid role = InvalidOid;
     if (name == NameStr(entry.name))
         role = entry.role;
@@ -50,13 +48,12 @@ void on_role_change(Datum, server::CacheId, uint32) {
     cached_user.stale = true;
 }
 
-// Returns the name of the current user, valid until the next call. Returns nothing if the role was
-// dropped.
+// The result is valid until the next call, and is nullopt if the current user was dropped.
 std::optional<std::string_view> cached_user_name() {
     const Oid user = GetUserId();
     if (cached_user.stale || cached_user.role != user) {
         cached_user.stale = false;
-        cached_user.role = InvalidOid; // stays if the lookup fails
+        cached_user.role = InvalidOid; // leaves the cache invalid if the lookup fails
         const char *name = GetUserNameFromId(user, true);
         if (name == nullptr)
             return std::nullopt;

@@ -76,7 +76,8 @@ bool needs_sql_update(Relation heap) {
             return true;
         is_referenced = true;
     }
-    // changes_key() must follow the loop, because it takes locks, and any lock can free `triggers`.
+    // changes_key() must follow the loop. It takes locks, which can process a relcache invalidation
+    // and free `triggers`.
     return is_referenced && changes_key(heap, ChangeKind::grant);
 }
 

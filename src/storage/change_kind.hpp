@@ -1,4 +1,5 @@
-// The kinds of changes of a row: which columns they change, and what the table requires for them.
+// The kinds of change to a row of dist_lock. The columns that a change affects determine its tuple
+// lock mode, and the SET list if it needs an UPDATE statement.
 #ifndef LEASE_STORAGE_CHANGE_KIND_HPP
 #define LEASE_STORAGE_CHANGE_KIND_HPP
 
@@ -15,20 +16,18 @@ enum class ChangeKind : std::uint8_t {
     removal, // deletes the row
 };
 
-// Returns true if the step may change the column.
 bool changes_column(ChangeKind change_kind, int column);
 
-// Returns true if the step changes columns that a foreign key may refer to. The change then
-// conflicts with transactions that insert references to the row.
+// Returns true if the change affects a column that a foreign key could reference, and so conflicts
+// with FOR KEY SHARE locks.
 bool changes_key(Relation heap, ChangeKind change_kind);
 
-// Returns true if rows must be changed by UPDATE statements. This is so if the table has triggers
-// (of an administrator, of replication or of pg_repack) or stored generated columns. Foreign keys
-// that refer to the name do not count, because no step changes the name.
+// Returns true if heap_update() is not enough, because the table has stored generated columns or
+// UPDATE triggers (from an administrator, replication or pg_repack). The triggers of foreign keys
+// that reference the name do not count, because we never change it.
 bool needs_sql_update(Relation heap);
 
-// Returns true if triggers fire when a row is inserted. They may write something that must be
-// durable.
+// Returns true if the table has INSERT triggers, which may write data that must be durable.
 bool fires_on_insert(Relation heap);
 
 } // namespace lease

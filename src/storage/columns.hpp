@@ -1,4 +1,4 @@
-// The columns of dist_lock. The scripts in sql/ create them, and open_table() compares both.
+// The columns of dist_lock, as the scripts in sql/ create them. open_table() verifies the match.
 #ifndef LEASE_STORAGE_COLUMNS_HPP
 #define LEASE_STORAGE_COLUMNS_HPP
 

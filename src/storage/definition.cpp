@@ -31,7 +31,7 @@ char *installed_version(Oid extension) {
     return version;
 }
 
-// Returns true if the index is on session_pid and has all attached leases.
+// Matches a valid, non-unique B-tree index on (session_pid) WHERE session_pid IS NOT NULL.
 bool is_session_index(Relation heap, Relation index) {
     const FormData_pg_index *form = index->rd_index;
     const List *predicate = RelationGetIndexPredicate(index);
@@ -45,7 +45,7 @@ bool is_session_index(Relation heap, Relation index) {
            castNode(Var, test->arg)->varattno == col_session_pid + 1;
 }
 
-// Returns true if a catalog of Citus has a row whose first column passes the comparison.
+// Returns true if the catalog exists, and has a row whose first column satisfies the comparison.
 bool citus_catalog_has_row(const char *catalog, RegProcedure comparison, Datum value) {
     const Oid id = get_relname_relid(catalog, PG_CATALOG_NAMESPACE);
     if (!OidIsValid(id))

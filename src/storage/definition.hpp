@@ -1,5 +1,6 @@
-// Checks that dist_lock and its extension are as the scripts in sql/ create them.
-// Invariant: each difference that could break a promise of leases is an error with SQLSTATE 55000.
+// Verifies that dist_lock and its sequences are still defined as the scripts in sql/ created them.
+// Invariant: any difference that could break a guarantee of leases raises SQLSTATE 55000
+// (ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE).
 #ifndef LEASE_STORAGE_DEFINITION_HPP
 #define LEASE_STORAGE_DEFINITION_HPP
 
@@ -7,34 +8,33 @@
 
 namespace lease {
 
-// Reports that dist_lock has an unexpected definition. `detail` and `hint` are sentences.
+// Raises that error. `detail` and `hint` must be complete sentences.
 [[noreturn]] void report_bad_definition(const char *detail,
                                         const char *hint = "Undo the change that caused this.");
 
-// Checks the version of the extension that `function` belongs to. It can differ from that of the
-// library, because packages are upgraded before databases, and sessions keep the library that they
-// have loaded. The major versions must be equal.
+// Requires that the extension that owns `function` has this library's major version. Minor versions
+// may differ, because packages are upgraded before databases, and a backend keeps the lease.so that
+// it has loaded.
 void check_version(Oid function);
 
-// Checks the kind of the table and its columns.
+// Requires a logged heap table that starts with the columns in columns.hpp.
 void check_columns(Relation heap);
 
-// Checks that the server is not a worker of Citus, and that Citus does not manage the table. Each
-// node has its own dist_lock, and would grant the same leases.
+// Rejects a Citus worker, and a dist_lock that Citus manages. Each node has its own copy of the
+// table, so several nodes would grant the same lease.
 void check_citus(Relation heap);
 
 // The table in pg_catalog that Citus changes when a server becomes a worker.
 constexpr const char *citus_group_catalog = "pg_dist_local_group";
 
-// Checks the sequence of the tokens. Tokens increase across sessions only if each session draws the
-// next value.
+// Checks the token sequence. With CACHE, for example, tokens would not increase across sessions.
 void check_sequence(Oid sequence);
 
-// Checks the registers of the recovery period. Both are InvalidOid in version 1.0.
+// Checks the sequences of lease/recovery.hpp. Both are InvalidOid in the schema of version 1.0.
 void check_recovery_sequences(Oid grace, Oid recovery);
 
-// Returns the index of the attached leases, or InvalidOid if there is none. Finds it by its
-// definition, because an administrator may have created another index of its name.
+// Returns the partial index on attached leases, or InvalidOid. It is recognized by its definition,
+// because an administrator may have created a different index under its name.
 Oid find_session_index(Relation heap);
 
 } // namespace lease

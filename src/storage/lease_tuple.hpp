@@ -1,5 +1,10 @@
-// Finds the row of a lease in dist_lock.
-// Invariant: no function here takes a lock on a row or writes.
+// Looks up the tuple of a lease in dist_lock, without the executor.
+//
+// Lookups see the latest committed version and our own changes at every isolation level, because an
+// older snapshot could hide a holder. They take no predicate locks, which would cause serialization
+// failures between unrelated leases.
+//
+// Invariant: no function here locks or modifies a tuple.
 #ifndef LEASE_STORAGE_LEASE_TUPLE_HPP
 #define LEASE_STORAGE_LEASE_TUPLE_HPP
 
@@ -8,21 +13,23 @@
 
 namespace lease {
 
-// A lease and its row, as this transaction sees it now: committed, or written by this transaction.
-// The texts in `row` are valid until unpin_tuple().
+// The result of a lookup. `tuple` and the strings in `row` point into the pinned buffer, so they
+// are valid only until unpin_tuple().
 struct LeaseTuple {
     Table *table = nullptr;
     std::string_view name;
-    Buffer buffer = InvalidBuffer; // pinned if the lease has a row
+    Buffer buffer = InvalidBuffer; // invalid if the lease has no row
     HeapTupleData tuple = {};
     Row row = {};
-    bool is_deformed = false;                   // locate_tuple() leaves `row` empty
-    bool is_locked = false;                     // by this transaction
-    ChangeKind change_kind = ChangeKind::grant; // the change that prepare_change() has prepared
-    bool changes_key = false;     // this change conflicts with the row locks of foreign keys
-    bool uses_sql_update = false; // this change needs an UPDATE statement
-    std::optional<bool> has_role =
-        {}; // the caller has the privileges of the row's role, once checked
+    bool is_deformed = false; // `row` is filled in
+    bool is_locked = false;   // this transaction has locked the tuple
+
+    // These three describe the pending change, and are set by prepare_change().
+    ChangeKind change_kind = ChangeKind::grant;
+    bool changes_key = false;     // it conflicts with FOR KEY SHARE locks
+    bool uses_sql_update = false; // it must go through an UPDATE statement
+
+    std::optional<bool> has_role = {}; // caches Claim::has_role for this tuple
 
     const Row *row_or_null() const {
         Assert(is_deformed || !BufferIsValid(buffer));
@@ -30,29 +37,29 @@ struct LeaseTuple {
     }
 };
 
-// Finds and reads the row, even if another session moves it at the same time.
+// Finds, pins and deforms the tuple. A concurrent update cannot make it miss the row.
 LeaseTuple find_tuple(Table &table, std::string_view name);
 
-// These functions do the same in two steps. A failed try needs only the first one.
+// The two halves of find_tuple(), so that a failing lease_try() can skip the second.
 LeaseTuple locate_tuple(Table &table, std::string_view name);
 void deform_tuple(LeaseTuple &lease);
 
-// Unpins the row.
+// Does nothing if the tuple is not pinned.
 void unpin_tuple(LeaseTuple &lease);
 
-// Returns true if no other version of the row was committed since it was found.
+// Returns true if the pinned tuple is still the current version.
 bool is_unchanged(const LeaseTuple &lease);
 
-// Returns true if another transaction has inserted a row of this name and is still open.
+// For a lease that had no visible row: returns true if another transaction is inserting one.
 bool is_being_inserted(const LeaseTuple &lease);
 
 // Calls `visit` for each row that is attached to a session.
 void for_each_attached(Table &table, void (*visit)(const LeaseTuple &lease, void *arg), void *arg);
 
-// The tenure of a lease in the snapshot of a REPEATABLE READ or SERIALIZABLE transaction, without
-// changes of the transaction itself.
+// A lease's tenure as a REPEATABLE READ or SERIALIZABLE transaction's snapshot shows it, ignoring
+// that transaction's own changes.
 struct SnapshotTenure {
-    std::optional<std::int64_t> token; // nothing if there was no row
+    std::optional<std::int64_t> token; // nullopt if there was no row
     bool ended = false;                // by a release or break
 };
 SnapshotTenure tenure_in_snapshot(Table &table, std::string_view name);

@@ -79,15 +79,15 @@ void put_tenure_end(Table &table, Column column, std::optional<TenureEnd> end) {
     put_text(table, column, name);
 }
 
-// heap_deform_tuple() would read all columns, and heap_getattr() would start at the first column
-// for each of them.
+// heap_deform_tuple() would deform all columns, and heap_getattr() would walk the tuple from its
+// start for each one.
 void deform_first_columns(HeapTuple tuple, TupleDesc desc, int count, Datum *values, bool *nulls) {
     const HeapTupleHeader header = tuple->t_data;
     const int stored = HeapTupleHeaderGetNatts(header);
     const char *data = (const char *)header + header->t_hoff;
     uint32 offset = 0;
     for (int i = 0; i < count; i++) {
-        if (i >= stored) { // the column was added after the row
+        if (i >= stored) { // the column was added after the tuple was written
             values[i] = getmissingattr(desc, i + 1, &nulls[i]);
             continue;
         }

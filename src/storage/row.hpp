@@ -1,4 +1,4 @@
-// Converts between a row of dist_lock and the Row that core/ uses.
+// Converts between a heap tuple of dist_lock and the Row that core/ uses.
 #ifndef LEASE_STORAGE_ROW_HPP
 #define LEASE_STORAGE_ROW_HPP
 
@@ -7,8 +7,8 @@
 
 namespace lease {
 
-// The texts of the result are in the tuple, or in a detoasted copy in the current memory context. A
-// value that was set manually and that no lease can have becomes NULL.
+// Deforms the tuple into table.values. The result's strings point into the tuple, or into a
+// detoasted copy in CurrentMemoryContext. Invalid values from manual edits are read as NULL.
 Row row_from_tuple(Table &table, HeapTuple tuple);
 
 // Reads only owner and expiry, which is much faster.
@@ -17,7 +17,7 @@ Row owner_and_expiry_from_tuple(const Table &table, HeapTuple tuple);
 // Returns an empty name for NULL, which is possible only if an administrator has altered the table.
 std::string_view name_from_tuple(const Table &table, HeapTuple tuple);
 
-// Puts all columns except the name into `values` and `nulls` of the table.
+// Stores all columns except the name in table.values and table.nulls.
 void fill_values(Table &table, const Row &row);
 
 // Returns the bytes of a text datum. Detoasts it in the current memory context if necessary.
@@ -26,7 +26,7 @@ inline std::string_view text_view(Datum datum) {
     return {VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)};
 }
 
-// Creates a text datum in the current memory context.
+// Allocates the result in CurrentMemoryContext.
 Datum text_datum(std::string_view text);
 
 } // namespace lease

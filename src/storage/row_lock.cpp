@@ -7,15 +7,13 @@ namespace lease {
 
 namespace {
 
-// Takes the lock for a change, unless the table is open with it. Returns false if another session
-// has locked the table.
 bool try_lock_table_for_write(const Table &table) {
     return table.lock == RowExclusiveLock ||
            try_lock_table(RelationGetRelid(table.heap), RowExclusiveLock);
 }
 
-// Returns true if no transaction has changed or locked the row since it was found. Returns false
-// for locks of this transaction and of foreign keys, which need a closer check.
+// The fast path of prepare_change(). It also returns false for our own locks and FOR KEY SHARE
+// locks, and leaves it to heap_lock_tuple() to decide whether they conflict.
 bool is_unlocked_and_current(LeaseTuple &lease) {
     const HeapTupleHeader old_address = lease.tuple.t_data;
     bool is_updatable = false;
@@ -28,18 +26,17 @@ bool is_unlocked_and_current(LeaseTuple &lease) {
                                                 lease.buffer) == TM_Ok;
     }
     LockBuffer(lease.buffer, BUFFER_LOCK_UNLOCK);
-    if (is_updatable && lease.tuple.t_data != old_address) // pruning has moved the row on its page
+    if (is_updatable && lease.tuple.t_data != old_address) // our own pruning has moved it
         deform_tuple(lease);
     return is_updatable;
 }
 
-// A row lock of a foreign key blocks only changes of keys. A transaction does not block itself.
 bool blocks_change(const MultiXactMember &locker, bool changes_key) {
     return (changes_key || locker.status != MultiXactStatusForKeyShare) &&
            !TransactionIdIsCurrentTransactionId(locker.xid);
 }
 
-// Locks the version of the row that was found, if it is still the newest one.
+// Locks the tuple without waiting, and without following its update chain.
 RowStatus lock_tuple(LeaseTuple &lease) {
     const LockTupleMode mode = lease.changes_key ? LockTupleExclusive : LockTupleNoKeyExclusive;
     TM_FailureData failure;
@@ -80,17 +77,17 @@ RowStatus prepare_change(LeaseTuple &lease, ChangeKind change_kind) {
     lease.change_kind = change_kind;
     close_primary_key(table);
     if (!try_lock_table_for_write(table)) {
-        // Releases the pin: VACUUM may wait for this page, and the session with the conflicting
-        // lock may wait for VACUUM. Keeps the table lock for the next attempt. Otherwise a session
-        // that waits for the table would make each attempt fail, even if it waits for this
-        // transaction.
+        // Unpin before waiting, because the lock's holder may be waiting for a VACUUM that needs a
+        // cleanup lock on this page. Keep the table lock for the retry. Otherwise any backend that
+        // queues for a conflicting lock would make every retry fail, even if it is waiting for us.
         unpin_tuple(lease);
         lock_table_for_write(table);
         return RowStatus::changed;
     }
 
-    begin_asynchronous_write(); // the caller ends it if a crash may undo the change
-    // Only changes prune the page, so that failed tries write nothing.
+    begin_asynchronous_write(); // the caller ends it, if its write may be asynchronous
+
+    // Prune here rather than during the lookup, so that a failing lease_try() writes nothing.
     server::prune_page_opt(table.heap, lease.buffer);
     lease.uses_sql_update = needs_sql_update(table.heap);
     if (server::updates_unlocked_rows && change_kind != ChangeKind::removal &&

@@ -1,5 +1,5 @@
-// Prepares a row for a change, and finds the transactions that block the change.
-// Invariant: a change starts from the newest version of the row.
+// Prepares a tuple for an update or delete, and finds the transactions whose row locks prevent it.
+// Invariant: a change starts from the latest version of the row.
 #ifndef LEASE_STORAGE_ROW_LOCK_HPP
 #define LEASE_STORAGE_ROW_LOCK_HPP
 
@@ -10,36 +10,36 @@ namespace lease {
 
 enum class RowStatus {
     ready,   // can be changed
-    locked,  // another transaction changes the row or has locked it
-    changed, // find the row again: it has a newer version, or the call had to wait for the table
+    locked,  // another open transaction has updated or locked the tuple
+    changed, // look it up again: there is a newer version, or we had to wait for the table lock
 };
 
-// Prepares the row for a change, without waiting for row locks. Row locks of foreign keys count
-// only if the change concerns a key. Locks the row only if necessary: change_row() also notices
-// whether another transaction was faster. For a row that is ready, the call takes RowExclusiveLock
-// on the table. If it has to wait for that lock, it releases the tuple and returns `changed`. The
-// table then keeps the lock until it is closed.
+// Checks that the tuple can be changed, without waiting for row locks. FOR KEY SHARE locks conflict
+// only if the change affects a key. The tuple is usually left unlocked, because change_row()
+// detects a concurrent update anyway.
+//
+// After `ready`, we hold RowExclusiveLock on the table and have called begin_asynchronous_write().
+// If the table lock requires a wait, this unpins the tuple, waits, and returns `changed`. That lock
+// is then kept until close_table().
 RowStatus prepare_change(LeaseTuple &lease, ChangeKind change_kind);
 
-// Releases the table lock of prepare_change() if the row will not be changed. Keeps it if the row
-// is locked.
+// Releases the table lock that prepare_change() took, unless it has also locked the tuple.
 void cancel_change(const LeaseTuple &lease);
 
-// The transactions that have locked or changed a row. They may have ended, and may include this
-// one.
+// The transactions in a tuple's xmax. They may have ended, and may include our own.
 struct Lockers {
     int count = 0;
     MultiXactMember *members = nullptr;
-    bool changes_key = false; // the prepared change conflicts with the row locks of foreign keys
+    bool changes_key = false; // our change also conflicts with FOR KEY SHARE
 };
 Lockers lockers_of(const LeaseTuple &lease);
 
-// Returns true if one of these transactions is open and blocks the change.
+// Returns true if another transaction among them is in progress and conflicts with our change.
 bool is_change_blocked(const Lockers &lockers);
 
-// Waits for these transactions, up to the limit. Takes no lock, so find the row again afterwards.
-// Release the tuple before the call: its pin could block VACUUM, and deadlocks with VACUUM are not
-// detected. Errors: 55P03, 40P01, 57014.
+// Waits for the conflicting lockers. It takes no tuple lock, so look the row up again afterwards.
+// Unpin the tuple first, because a pin can block VACUUM, and the deadlock detector does not see
+// waits for pins. Errors: lock timeout, deadlock or cancel while waiting.
 void wait_for_lockers(const Lockers &lockers, const WaitLimit &limit);
 
 } // namespace lease

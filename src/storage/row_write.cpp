@@ -12,14 +12,14 @@ namespace lease {
 
 namespace {
 
-// Inserts an entry into an index of the extension. Does not check uniqueness: the name does not
-// change, the row is locked, and a session may have many leases. The check would read all dead
-// versions that an old snapshot keeps.
+// Inserts into the primary key or the session index. A uniqueness check would visit every dead
+// version that an old snapshot retains, and neither index needs one: we have the row locked and do
+// not change its name, and the session index is not unique.
 void insert_into_own_index(Table &table, Oid index_id, Column column, HeapTuple new_tuple) {
     Datum key[1] = {0};
     bool null[1] = {false};
     key[0] = heap_getattr(new_tuple, column + 1, RelationGetDescr(table.heap), &null[0]);
-    if (null[0]) // the session index has only attached leases
+    if (null[0]) // the session index is partial: WHERE session_pid IS NOT NULL
         return;
     const Relation index = index_open(index_id, RowExclusiveLock);
     index_insert(index, key, null, &new_tuple->t_self, table.heap, UNIQUE_CHECK_NO,
@@ -27,7 +27,7 @@ void insert_into_own_index(Table &table, Oid index_id, Column column, HeapTuple 
     index_close(index, RowExclusiveLock);
 }
 
-// Moves an index of the extension behind the indexes that ExecInsertIndexTuples() handles.
+// Hides an index from ExecInsertIndexTuples() by moving it past ri_NumIndices.
 void skip_index(ResultRelInfo *target, Oid index) {
     for (int i = 0; i < target->ri_NumIndices; i++)
         if (RelationGetRelid(target->ri_IndexRelationDescs[i]) == index) {
@@ -37,8 +37,8 @@ void skip_index(ResultRelInfo *target, Oid index) {
         }
 }
 
-// Leaves the indexes of an administrator to the executor, because they can have expressions,
-// predicates and any access method. Their functions run as the owner of the table.
+// Indexes that an administrator has added go through the executor, because they can have
+// expressions, predicates and any access method. Their functions run as the table's owner.
 void insert_into_added_indexes(Table &table, HeapTuple new_tuple, server::IndexEntries entries) {
     const SavedUser caller =
         switch_user(table.heap->rd_rel->relowner, SECURITY_RESTRICTED_OPERATION);
@@ -99,7 +99,7 @@ const char *insert_sql(Relation heap) {
         qualified_name(heap), columns.data, columns.data);
 }
 
-// Returns the rows as an array of the table's row type. The columns of an administrator are NULL.
+// Builds an array of the table's row type. Columns that an administrator has added are NULL.
 Datum row_array(Table &table, const NewRow *rows, int count) {
     const TupleDesc desc = RelationGetDescr(table.heap);
     auto *elements = (Datum *)palloc(count * sizeof(Datum));
@@ -114,8 +114,7 @@ Datum row_array(Table &table, const NewRow *rows, int count) {
         construct_array(elements, count, desc->tdtypeid, -1, false, TYPALIGN_DOUBLE));
 }
 
-// Returns true if the lease has this row. A trigger or rule of an administrator may have changed
-// it.
+// Reads a row back after a statement, because a trigger or rule may have altered it.
 bool stored_row_matches(Table &table, std::string_view name, const Row &row) {
     LeaseTuple written = find_tuple(table, name);
     const Row *found = written.row_or_null();
@@ -147,7 +146,7 @@ const char *update_sql(Relation heap, ChangeKind change_kind) {
     return text.data;
 }
 
-// Runs the UPDATE with the values of `table`. $1 is the ctid, $2 the second column, and so on.
+// The parameters are table.values, in which the caller has replaced the name ($1) with the TID.
 std::uint64_t run_update(Table &table, ChangeKind change_kind) {
     static Statement statements[(int)ChangeKind::removal];
     Oid types[column_count];
@@ -161,8 +160,8 @@ std::uint64_t run_update(Table &table, ChangeKind change_kind) {
                          {column_count, types, table.values, nulls, false});
 }
 
-// Changes the locked row by UPDATE, so that triggers fire. Finds the row by ctid: a search by name
-// would leave predicate locks that other leases share.
+// Updates the locked tuple through SPI, so that triggers fire. It is addressed by TID, because an
+// index scan would take predicate locks that cover other leases.
 void change_by_sql_update(LeaseTuple &lease, const Row &next) {
     Table &table = *lease.table;
     ItemPointerData tid = lease.tuple.t_self;
@@ -170,7 +169,7 @@ void change_by_sql_update(LeaseTuple &lease, const Row &next) {
     table.values[col_name] = PointerGetDatum(&tid);
     table.nulls[col_name] = false;
     Row written = next;
-    // The texts of `next` may be in the tuple, which is released.
+    // The strings in `next` may point into the buffer that we are about to unpin, so use copies.
     if (next.owner)
         written.owner = text_view(table.values[col_owner]);
     if (next.granted_to)
@@ -197,19 +196,19 @@ bool change_row(LeaseTuple &lease, const Row &next) {
     }
     Table &table = *lease.table;
     CheckCmdReplicaIdentity(table.heap, CMD_UPDATE);
-    if (table.values_source != lease.tuple.t_data) // another row or version was read since
+    if (table.values_source != lease.tuple.t_data) // table.values now holds another tuple
         row_from_tuple(table, &lease.tuple);
-    fill_values(table, next); // columns of an administrator keep their values
+    fill_values(table, next); // the name and any added columns keep their values
     HeapTuple new_tuple = heap_form_tuple(RelationGetDescr(table.heap), table.values, table.nulls);
 
-    // The statement that calls this function may change the same row, too. It fails if a later
-    // command has changed the row. It would silently skip a change by its own command.
+    // The calling statement may modify this row too. With a later command ID, our update makes it
+    // raise an error. With its own command ID, it would silently skip the row.
     CommandCounterIncrement();
     ItemPointerData old_tid = lease.tuple.t_self;
     server::IndexEntries entries = server::IndexEntries::none;
     const TM_Result result = server::update_tuple(
         table.heap, &old_tid, new_tuple, GetCurrentCommandId(true), lease.is_locked, &entries);
-    unpin_tuple(lease); // no pin while functions of an administrator's indexes run
+    unpin_tuple(lease); // no pin while user-defined index expressions run
     if (result != TM_Ok) {
         if (lease.is_locked)
             elog(ERROR, "locked row of a lease could not be updated: %d", (int)result);

@@ -1,5 +1,6 @@
-// Writes rows of dist_lock.
-// Invariant: a row is written only over the version that was read.
+// Updates and inserts rows of dist_lock. Updates normally call heap_update() and maintain the
+// indexes themselves, because starting the executor costs more than the change.
+// Invariant: an update replaces exactly the tuple version that the caller has read.
 #ifndef LEASE_STORAGE_ROW_WRITE_HPP
 #define LEASE_STORAGE_ROW_WRITE_HPP
 
@@ -7,22 +8,22 @@
 
 namespace lease {
 
-// Changes a row that prepare_change() has found ready, and releases the tuple. Returns false if
-// another transaction has changed the row first. Errors: those of an administrator's triggers,
-// constraints and indexes; 27000 if a trigger or rule changes or suppresses the new row.
+// Updates a tuple for which prepare_change() returned `ready`, and unpins it. Returns false if
+// another transaction got there first. Errors: those of triggers, constraints and indexes that an
+// administrator has added; 27000 if a trigger or rule alters or suppresses the new row.
 bool change_row(LeaseTuple &lease, const Row &next);
 
-// The row of a lease that has none.
+// A row for insert_rows().
 struct NewRow {
     std::string_view name;
     Row row;
     bool is_inserted = false;
 };
 
-// Inserts the rows with one statement, because PostgreSQL parses the table's CHECK constraints for
-// each statement. Leaves `is_inserted` false if another session was faster, or if a trigger
-// suppressed the row. Call lock_table_for_write() first. Errors: those of run_statement(); 27000 if
-// a trigger or rule changes a new row.
+// Inserts all rows in one statement, because PostgreSQL parses the table's CHECK constraints for
+// each statement. `is_inserted` stays false if the name already exists or a trigger suppressed the
+// row. Call lock_table_for_write() first. Errors: those of run_statement(); 27000 if a trigger or
+// rule alters a new row.
 void insert_rows(Table &table, NewRow *rows, int count);
 
 } // namespace lease

@@ -11,15 +11,15 @@
 
 namespace lease {
 
-// A prepared statement. It is used again while its text and the definition of the table stay the
-// same, so make this object static.
+// A cached SPI plan, which callers keep in a static variable. It is reused while the SQL text and
+// the table's definition stay the same.
 struct Statement {
     SPIPlanPtr plan;
     char *text; // in TopMemoryContext
     Oid table;  // the only table that the text may name
     Oid parameter_types[column_count];
     std::uint64_t generation; // table_generation() when it was prepared
-    int active_executions;    // number of nested runs
+    int active_executions;    // triggers can re-enter the statement
 };
 
 struct Parameters {
@@ -30,28 +30,33 @@ struct Parameters {
     bool force_custom_plan; // the best plan depends on the values and on the size of the table
 };
 
-// Runs the statement as the table's owner, unless role_for_statement() chooses the caller, and
-// returns the number of changed rows. `writes` are the privileges that it needs besides SELECT. The
-// text must qualify each name with its schema, and each (sub)query that names the table must use a
-// parameter, which is where the name is verified. The caller holds RowExclusiveLock. Errors: those
-// of the statement and of role_for_statement(); 42P01 if the schema was renamed concurrently.
+// Runs the statement as the role that role_for_statement() chooses, normally the table's owner, and
+// returns the number of rows processed. `writes` are the privileges that it needs besides SELECT.
+// The caller holds RowExclusiveLock.
+//
+// The text must schema-qualify every name. Each (sub)query that names the table must also use a
+// parameter, because the parameter hook is where we verify what the name resolved to.
+//
+// Errors: those of the statement and of role_for_statement(); 42P01 if the schema was renamed
+// concurrently.
 std::uint64_t run_statement(Statement &statement, Relation table, AclMode writes, const char *text,
                             const Parameters &parameters);
 
-// What restore_user() restores. After an error, the server restores it.
+// The state that restore_user() restores. After an error, (sub)transaction abort does that.
 struct SavedUser {
     Oid user;
     int sec_context;
-    int guc_nest_level; // nesting level
+    int guc_nest_level;
 };
 
-// Prepares for running the table's triggers, checks and index expressions as `role`, with a
-// search_path that callers cannot change. Adds `restrictions` to the security context.
+// Switches to `role` and to a safe search_path, for running the table's triggers, constraints and
+// index expressions. `restrictions` are additional SECURITY_* flags.
 SavedUser switch_user(Oid role, int restrictions);
 void restore_user(const SavedUser &caller);
 
-// Calls `work` as a superuser, for tasks that neither the caller nor the owner needs privileges
-// for. `work` must not run functions of users. After an error, the server switches back.
+// Runs `work` as the bootstrap superuser, for internal steps that should need no privileges of the
+// caller or the table's owner. `work` must not run user-defined code. After an error,
+// (sub)transaction abort restores the user.
 template <typename Work> void as_superuser(Work work) {
     Oid user = InvalidOid;
     int sec_context = 0;
@@ -61,7 +66,7 @@ template <typename Work> void as_superuser(Work work) {
     SetUserIdAndSecContext(user, sec_context);
 }
 
-// Returns the name of the table with its schema, quoted for a statement.
+// Returns the quoted, schema-qualified name.
 const char *qualified_name(Relation table);
 
 } // namespace lease

@@ -12,12 +12,12 @@ namespace lease {
 
 namespace {
 
-// The table that was last opened. DDL of any session clears `valid`, even during the search for the
-// table. The callback does nothing else, because it runs wherever the server reads invalidation
-// messages.
+// The OIDs of the extension's relations. A relcache invalidation clears `valid`, possibly in the
+// middle of the lookup that fills this in. The callback does no more than that, because it can run
+// wherever invalidation messages are processed.
 struct TableCache {
     bool valid;
-    bool checked; // has the expected definition
+    bool checked; // the checks of definition.hpp have passed
     std::uint64_t generation;
     Oid schema;
     Oid relation;
@@ -31,13 +31,13 @@ struct TableCache {
 
 TableCache cached;
 
-// The schema of a function. Altering any function clears this cache.
+// Caches get_func_namespace(). Any invalidation of pg_proc clears the whole cache.
 struct FunctionSchema {
     Oid function;
     Oid schema;
 };
 
-// A power of two. Functions with the same remainder replace each other.
+// The cache is direct-mapped by OID, and its size is a power of two.
 constexpr Oid schema_cache_size = 32;
 
 FunctionSchema schema_cache[schema_cache_size];
@@ -61,7 +61,8 @@ Oid schema_of(Oid function) {
     return entry.schema;
 }
 
-// Stores the relation in `cached` before any check, so that the callback notices DDL from then on.
+// `relation` points into `cached`. It is set before the checks, so that the callback notices an
+// invalidation that arrives during them.
 void find_relation(const char *name, Oid schema, Oid function, Oid *relation) {
     *relation = get_relname_relid(name, schema);
     if (!OidIsValid(*relation))
@@ -70,7 +71,7 @@ void find_relation(const char *name, Oid schema, Oid function, Oid *relation) {
                         errhint("The relation was renamed, moved or dropped. It must be in the "
                                 "schema of the extension.")));
 
-    // Any role that may create objects in the schema could replace the relation by its own.
+    // After a rename or drop, any role with CREATE on the schema could substitute its own relation.
     const Oid extension = getExtensionOfObject(RelationRelationId, *relation);
     if (!OidIsValid(extension) || extension != getExtensionOfObject(ProcedureRelationId, function))
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -79,7 +80,7 @@ void find_relation(const char *name, Oid schema, Oid function, Oid *relation) {
                                 "extension's own relation.")));
 }
 
-// Does the same for a relation that version 1.0 does not have. Stores InvalidOid if there is none.
+// For relations that were added after version 1.0. Stores InvalidOid instead of raising an error.
 void find_optional_relation(const char *name, Oid schema, Oid function, Oid *relation) {
     *relation = get_relname_relid(name, schema);
     if (OidIsValid(*relation) && getExtensionOfObject(RelationRelationId, *relation) !=
@@ -107,10 +108,9 @@ bool has_expected_name(Relation heap, Oid schema) {
            strcmp(RelationGetRelationName(heap), "dist_lock") == 0;
 }
 
-// Opens the known table. Returns null if DDL has changed it. Taking the lock processes the
-// invalidation messages of other sessions. If the transaction already holds the lock, no other
-// session can have changed the definition. So `known.valid` is enough, and faster than a catalog
-// lookup.
+// Returns null if the cache turns out to be stale. Checking `valid` after locking is enough, and
+// cheaper than a catalog lookup: a new lock processes pending invalidations, and a lock that we
+// already held has kept out other backends' DDL.
 Relation open_cached(LOCKMODE lock) {
     lock_table(cached.relation, lock);
     if (cached.valid)
@@ -119,7 +119,7 @@ Relation open_cached(LOCKMODE lock) {
     return nullptr;
 }
 
-// Finds the table and opens it. Returns null if it was renamed, moved or dropped meanwhile.
+// Refills the cache. Returns null if the table was renamed, moved or dropped before we locked it.
 Relation look_up_and_open(Oid schema, Oid function, LOCKMODE lock) {
     find_relations(schema, function);
     lock_table(cached.relation, lock);
@@ -139,7 +139,7 @@ Relation look_up_and_open(Oid schema, Oid function, LOCKMODE lock) {
     return heap;
 }
 
-// Opens the table in the schema of the function. Returns null if DDL has changed it meanwhile.
+// Returns null if the caller must retry because of concurrent DDL.
 Relation open_heap(Oid function, LOCKMODE lock) {
     const Oid schema = schema_of(function);
     if (!OidIsValid(schema))

@@ -1,5 +1,7 @@
-// Opens and closes dist_lock for one call.
-// Invariant: the table belongs to the same extension as the called function, and has the columns of
+// Opens and closes dist_lock, the table that has one row per lease. The extension can be in any
+// schema, so callers pass the OID of the SQL function being called, and we look in its schema.
+//
+// Invariants: the table belongs to the same extension as that function, and has the columns in
 // columns.hpp. A call that changes nothing keeps no lock on the table.
 #ifndef LEASE_STORAGE_TABLE_HPP
 #define LEASE_STORAGE_TABLE_HPP
@@ -15,53 +17,53 @@ struct Table {
     LOCKMODE lock;
     Relation primary_index; // null until primary_key() opens it
     Oid token_sequence;
-    Oid session_index; // of the attached leases; invalid if it was dropped
-    // The sequences dist_lock_grace and dist_lock_recovery. Both are invalid in version 1.0.
-    Oid grace_sequence;
-    Oid recovery_sequence;
-    Oid notes;            // the table dist_lock_note. Invalid in version 1.0
+    Oid session_index; // the partial index on attached leases; invalid if it was dropped
+
+    // These three are invalid while the database has the schema of version 1.0.
+    Oid grace_sequence;    // dist_lock_grace
+    Oid recovery_sequence; // dist_lock_recovery
+    Oid notes;             // dist_lock_note
+
     MemoryContext memory; // the memory context in which the table was opened
-    Datum *values;        // one row, after allocate_values()
+    Datum *values;        // workspace for one deformed tuple: see allocate_values()
     bool *nulls;
-    const HeapTupleHeaderData *values_source; // the tuple whose row this is, or null
-    bool has_changes;                         // then the locks last until the transaction ends
+    const HeapTupleHeaderData *values_source; // the tuple that `values` came from, or null
+    bool has_changes;                         // if set, close_table() keeps the table lock
 };
 
-// Registers callbacks that notice DDL. Called once, when the library is loaded.
+// Called once, from _PG_init().
 void register_table_callbacks();
 
-// Returns a number that increases when this session notices a change of the table's definition.
+// Returns a counter that advances whenever this backend looks up the extension's relations again
+// after an invalidation. Other caches use it to detect that they are stale.
 std::uint64_t table_generation();
 
 // Returns the table in the schema of the function, or InvalidOid if the table or the function does
 // not exist.
 Oid find_table(Oid function);
 
-// Opens the table in the schema of the called function. `lock` is AccessShareLock if the call
-// probably only reads, and RowExclusiveLock if it probably changes a row. Errors: 42P01 if the
-// table does not exist; 55000 if its definition was changed, or if the extension and the library
-// have different major versions.
+// Opens and verifies the table. Pass AccessShareLock if the call will probably only read, and
+// otherwise RowExclusiveLock. Errors: 42P01 if the table does not exist; those of definition.hpp.
 Table open_table(Oid function, LOCKMODE lock);
 
-// Raises the lock of the open table to RowExclusiveLock, and waits for it if necessary.
+// Upgrades the table lock to RowExclusiveLock, waiting if necessary.
 void lock_table_for_write(Table &table);
 
-// Allocates `values` and `nulls`. A failed try does not need them.
+// Allocates `values` and `nulls` on first use, because a failing lease_try() does not need them.
 void allocate_values(Table &table);
 
 // Closes the table, and releases its locks if the call has changed nothing.
 void close_table(Table &table);
 
-// Opens the index of the attached leases with AccessShareLock. The caller closes it. Errors: 55000
-// if the index was dropped.
+// Opens the index with AccessShareLock. The caller closes it. Errors: 55000 if it was dropped.
 Relation open_session_index(const Table &table);
 
 // Returns the index of the primary key. The first call opens it with AccessShareLock. Errors: 55000
 // if the primary key is not the name alone.
 Relation primary_key(Table &table);
 
-// Closes the index of the primary key, if it is open. Call this before waiting for a stronger lock
-// on the table. REINDEX locks the table first and then waits for sessions that have the index open.
+// Call this before waiting for a stronger table lock. REINDEX locks the table and then the index,
+// so it would deadlock with us if we kept our index lock.
 void close_primary_key(Table &table);
 
 } // namespace lease

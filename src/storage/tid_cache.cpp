@@ -8,9 +8,9 @@ namespace {
 
 NameCache<ItemPointerData, 512> cache;
 
-// VACUUM may have truncated the table. It then holds an exclusive lock on the table, and
-// invalidates the length that this process has cached before it releases the lock. So the cached
-// length is never too large. The file is asked only if the cached length is too small or missing.
+// Asks the file system only if smgr's cached size is missing or too small. It cannot be too large,
+// because VACUUM truncates under AccessExclusiveLock, and sends the smgr invalidation before it
+// releases that lock.
 bool has_block(Relation heap, BlockNumber block) {
     const BlockNumber cached_blocks = RelationGetSmgr(heap)->smgr_cached_nblocks[MAIN_FORKNUM];
     return (cached_blocks != InvalidBlockNumber && block < cached_blocks) ||

@@ -1,6 +1,6 @@
-// Caches where this process last found the row of each lease. Without the cache, a search would
-// read all dead versions of the row that an old snapshot keeps. Invariant: a cached TID may be
-// stale, so the caller compares the name in the row.
+// Caches the TID at which this backend last saw each lease. An index scan visits every dead version
+// of the row, and an old snapshot can retain thousands.
+// Invariant: a cached TID is only a hint, so the caller must check the name in the tuple.
 #ifndef LEASE_STORAGE_TID_CACHE_HPP
 #define LEASE_STORAGE_TID_CACHE_HPP
 
@@ -10,16 +10,16 @@
 
 namespace lease {
 
-// Returns null if the cache does not have the lease.
+// Returns null on a cache miss.
 const ItemPointerData *cached_tid(std::string_view name);
 
-// Pins the page of a cached TID. Returns InvalidBuffer if the table no longer has this page.
-// Avoids ReadRecentBuffer(), with which all tries of a lease would queue for one buffer header.
+// Returns InvalidBuffer if the page has been truncated away. Avoids ReadRecentBuffer(), with which
+// all backends that poll a lease would contend for one buffer header lock.
 Buffer pin_cached_page(Relation heap, const ItemPointerData &tid);
 
 void cache_tid(std::string_view name, const ItemPointerData &tid);
 
-// Call this after DDL, which moves rows or creates another table of the same name.
+// Call this after DDL, which may have rewritten or replaced the table.
 void clear_tid_cache();
 
 } // namespace lease

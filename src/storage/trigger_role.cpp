@@ -34,9 +34,9 @@ bool may_others_create_triggers(Relation table) {
     return found;
 }
 
-// Returns the name of a trigger that is enabled as CREATE [OR REPLACE] TRIGGER leaves it, or null.
-// Only the table's owner can change that. The name is a copy, because a catalog lookup can free
-// `trigdesc`.
+// Returns the name of a trigger whose tgenabled is as CREATE [OR REPLACE] TRIGGER leaves it, or
+// null. Only the table's owner can set another value, so ENABLE ALWAYS counts as approval. The name
+// is copied, because a relcache invalidation can free `trigdesc`.
 const char *unapproved_trigger(Relation table) {
     const TriggerDesc *triggers = table->trigdesc;
     for (int i = 0; triggers != nullptr && i < triggers->numtriggers; i++) {
@@ -59,7 +59,8 @@ StatementRole role_for_statement(Relation table, AclMode privileges) {
     Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
     const char *trigger = untrusted_trigger(table);
     const Oid owner = table->rd_rel->relowner;
-    // The owner is exempt from row security, and unrestricted so that its deferred triggers work.
+    // Exempt the owner from row security. SECURITY_RESTRICTED_OPERATION would break deferred
+    // triggers.
     if (trigger == nullptr)
         return {owner, SECURITY_NOFORCE_RLS};
     const Oid caller = GetUserId();
@@ -74,8 +75,8 @@ StatementRole role_for_statement(Relation table, AclMode privileges) {
                            "triggers run as the caller, who must be allowed to read and write it, "
                            "and must not be a superuser, its owner or the lease keeper."),
                  errhint("%s", trigger_hint)));
-    // A session that has only switched roles can be the owner again at COMMIT. The restriction
-    // keeps the trigger from deferring any code until then.
+    // A session that has merely switched roles may be the table's owner again at COMMIT. The
+    // restriction keeps the trigger from deferring any code until then.
     const bool can_become_owner = is_member_of_role(GetAuthenticatedUserId(), owner);
     return {caller, can_become_owner ? SECURITY_RESTRICTED_OPERATION : 0};
 }

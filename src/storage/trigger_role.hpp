@@ -1,7 +1,10 @@
-// Decides which role runs the triggers on the extension's tables.
+// Chooses the role that runs our SQL statements, and with them any triggers on our tables. That is
+// normally the table's owner, usually a superuser, whose privileges a role with the TRIGGER
+// privilege must not gain.
+//
 // Invariant: while another role may create triggers on a table, no trigger that it could have
-// created runs as the table's owner. The catalog does not record who created a trigger, and one
-// with a harmless function can still have a harmful WHEN clause or arguments.
+// created runs as the table's owner. We cannot be more selective: the catalog does not record who
+// created a trigger, and one with a harmless function can have a harmful WHEN clause or arguments.
 #ifndef LEASE_STORAGE_TRIGGER_ROLE_HPP
 #define LEASE_STORAGE_TRIGGER_ROLE_HPP
 
@@ -9,8 +12,8 @@
 
 namespace lease {
 
-// The keeper sets this. Its current user does not reveal that it is a superuser, because the owner
-// of the database can choose that user with ALTER DATABASE .. SET.
+// True in the keeper, which is a superuser even if GetUserId() says otherwise: the database's owner
+// can choose its current user with ALTER DATABASE .. SET role.
 extern bool is_keeper;
 
 struct StatementRole {
@@ -24,7 +27,7 @@ struct StatementRole {
 // current user is the keeper, has the owner's privileges, or lacks one of `privileges`.
 StatementRole role_for_statement(Relation table, AclMode privileges);
 
-// Warns if the keeper would get that error, which only the server log shows.
+// Warns the client if the keeper would get that error, which would appear only in the server log.
 void warn_if_keeper_is_refused(Relation table);
 
 } // namespace lease

@@ -4,7 +4,7 @@ namespace lease {
 
 namespace {
 
-// Returns the place of the next version on the same page, or InvalidOffsetNumber.
+// Returns InvalidOffsetNumber if the chain ends or leaves the page.
 OffsetNumber next_version_on_page(HeapTupleHeader header, BlockNumber block, OffsetNumber offset) {
     const ItemPointerData &next = header->t_ctid;
     if ((header->t_infomask & HEAP_XMAX_INVALID) || HeapTupleHeaderIsOnlyLocked(header) ||
@@ -22,9 +22,9 @@ bool visible_version(Relation heap, Buffer buffer, const ItemPointerData &tid, S
     const Page page = BufferGetPage(buffer);
     const BlockNumber block = ItemPointerGetBlockNumber(&tid);
     OffsetNumber offset = ItemPointerGetOffsetNumber(&tid);
-    TransactionId prior_xmax = InvalidTransactionId; // has replaced the previous version
+    TransactionId prior_xmax = InvalidTransactionId;
 
-    // A longer chain than a page has room for would be a corrupt circle.
+    // The bound protects against a cycle on a corrupt page.
     for (int hops = 0; hops <= (int)MaxHeapTuplesPerPage; hops++) {
         if (offset < FirstOffsetNumber || offset > PageGetMaxOffsetNumber(page))
             return false;
@@ -40,7 +40,7 @@ bool visible_version(Relation heap, Buffer buffer, const ItemPointerData &tid, S
         tuple->t_len = ItemIdGetLength(item);
         tuple->t_tableOid = RelationGetRelid(heap);
         ItemPointerSet(&tuple->t_self, block, offset);
-        // Another row may use the place now.
+        // The line pointer may have been reused for an unrelated tuple.
         if (TransactionIdIsValid(prior_xmax) && HeapTupleHeaderGetXmin(tuple->t_data) != prior_xmax)
             return false;
         if (HeapTupleSatisfiesVisibility(tuple, snapshot, buffer))

@@ -1,4 +1,4 @@
-// Finds the visible version of a row among its versions on one page.
+// Follows a tuple's update chain within one heap page.
 #ifndef LEASE_STORAGE_UPDATE_CHAIN_HPP
 #define LEASE_STORAGE_UPDATE_CHAIN_HPP
 
@@ -6,10 +6,10 @@
 
 namespace lease {
 
-// Follows the versions of a row on its page, from `tid` to the version that the snapshot sees. Sets
-// `tuple` to that version. The buffer must be pinned and locked in shared mode. Unlike the server's
-// heap_hot_search_buffer(), the search may start in the middle of a HOT chain, and leaves no
-// predicate lock.
+// Follows t_ctid from `tid`, and sets `tuple` to the version that the snapshot sees. Returns false
+// if this page has none. The buffer must be pinned and share-locked. Unlike
+// heap_hot_search_buffer(), this can start in the middle of a HOT chain, and takes no predicate
+// lock.
 bool visible_version(Relation heap, Buffer buffer, const ItemPointerData &tid, Snapshot snapshot,
                      HeapTuple tuple);
 

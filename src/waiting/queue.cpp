@@ -16,16 +16,15 @@ void wait_for_gate(const LOCKTAG &gate, LOCKMODE mode, const WaitLimit &limit) {
         release_lock(gate, mode);
 }
 
-// Waits for the transactions that have passed a fence of an expired tenure. The wait is limited,
-// because it blocks new fences of the holder. The holder may need them: a renewal that was not
-// visible yet can have extended the tenure. The limit is long enough for the detection of
-// deadlocks.
+// Waits for the fenced transactions of an expired tenure. Our lock request blocks new fences, which
+// are legitimate if a renewal that we could not see yet has extended the tenure. The wait is
+// therefore limited, but long enough for the deadlock detector to run.
 void wait_for_fences(const LOCKTAG &gate, const WaitLimit &limit) {
     const Usec until = read_clock() + (Usec)DeadlockTimeout * 1000 + max_fence_wait;
-    wait_for_gate(gate, gate_exclusive, {Min(until, limit.deadline.value_or(until)), false});
+    wait_for_gate(gate, gate_exclusive,
+                  {Min(until, limit.deadline.value_or(until)), /*lock_timeout=*/false});
 }
 
-// Waits until another attempt may succeed.
 void wait_before_retry(const Attempt &attempt, const LOCKTAG &gate, const WaitLimit &limit) {
     switch (attempt.outcome) {
     case Outcome::unavailable:
@@ -53,16 +52,15 @@ Attempt open_and_grant(const WaitingCall &call, const Request &request, QueuePos
     });
 }
 
-// Returns true if an attempt has left the session's own transaction with a transaction ID, because
-// the row changed just before the write. While the session waits with that ID, VACUUM could remove
-// nothing.
+// An attempt that loses a race just before its write still gets an XID, which would hold back
+// VACUUM for the rest of the wait. Returns true if that has happened and we are allowed to commit.
 bool has_xid_after_failed_write(const WaitingCall &call) {
     return call.owns_transaction && TransactionIdIsValid(GetTopTransactionIdIfAny());
 }
 
-// Commits, and keeps the first place in the queue.
+// A session-level lock bridges the commit, so that we stay at the head of the queue.
 void commit_keeping_queue_lock(const LOCKTAG &queue) {
-    LockAcquire(&queue, ExclusiveLock, true, false);
+    LockAcquire(&queue, ExclusiveLock, /*sessionLock=*/true, /*dontWait=*/false);
     PG_TRY();
     {
         SPI_commit();
@@ -73,10 +71,9 @@ void commit_keeping_queue_lock(const LOCKTAG &queue) {
     PG_END_TRY();
 }
 
-// Calls `try_grant` and waits in turn, until the lease is granted or the time is over, or until
-// another lease is in the way. The last attempt comes after the deadline and waits for a purge, as
-// a try does. Otherwise no session would get a lease that all of them tried while a purge locked
-// its row.
+// The loop of the queue's head. Calls `try_grant` until it succeeds, times out, or is blocked by
+// another lease. The last attempt comes after the deadline, and waits for a purge as lease_try()
+// does. Otherwise a purge could make every contender miss an available lease.
 template <typename TryGrant>
 Attempt acquire_at_head(const WaitingCall &call, const Request &request, TryGrant try_grant) {
     const WaitLimit limit{call.deadline};
@@ -84,25 +81,27 @@ Attempt acquire_at_head(const WaitingCall &call, const Request &request, TryGran
     PurgeWait purge_wait;
     Attempt attempt;
     for (bool timed_out = false; !timed_out;) {
-        const LOCKTAG gate = gate_tag(request.name); // messages of the server name the last gate
+        // Computed in each iteration, because a wait's error context names the last lease hashed.
+        const LOCKTAG gate = gate_tag(request.name);
         timed_out = deadline_passed(call.deadline);
         begin_iteration(loop);
-        // Waits for an uncommitted grant, release or break, which will change the row. Its commit
-        // does not wake this session if the session came later. Waits for the gate, not for the
-        // transaction, because ROLLBACK TO SAVEPOINT can release the gate earlier.
+        // Wait out an uncommitted grant, release or break, whose commit may not wake us if we
+        // queued after it looked for waiters. Wait for the gate rather than the transaction,
+        // because ROLLBACK TO SAVEPOINT can release the gate earlier.
         if (is_held_by_transaction(gate, gate_shared)) {
             wait_for_gate(gate, gate_shared, limit);
             continue;
         }
         attempt = try_grant();
         if (attempt.outcome == Outcome::granted) {
+            // Exiting aborts the grant, so a dead client does not block the lease for a whole TTL.
             exit_unless_connected(client_is_reachable());
             break;
         }
         if (has_xid_after_failed_write(call)) {
             commit_keeping_queue_lock(queue_tag(gate));
-            set_client_timeout(request.ttl); // the commit has lifted the limit
-            timed_out = false; // try again, because the session may have missed a wake-up
+            set_client_timeout(request.ttl); // the commit has reset it
+            timed_out = false;               // retry, because we may have missed a wake-up
         } else if (attempt.outcome == Outcome::other_lease) {
             break;
         } else if (!timed_out) {
@@ -115,16 +114,15 @@ Attempt acquire_at_head(const WaitingCall &call, const Request &request, TryGran
     return attempt;
 }
 
-// Waits for the transactions that have locked the row of the owner's own tenure, at most until the
-// tenure ends.
+// Waits for the lockers of a lease that the owner holds, but not beyond its expiry.
 void wait_for_own_row(const WaitingCall &call, const Attempt &attempt) {
-    wait_for_lockers(attempt.lockers,
-                     {Min(attempt.until, call.deadline.value_or(attempt.until)), false});
+    wait_for_lockers(attempt.lockers, {Min(attempt.until, call.deadline.value_or(attempt.until)),
+                                       /*lock_timeout=*/false});
 }
 
-// Extends the owner's own tenure after waiting for the transactions that have locked its row. Does
-// this outside of the queue, where other sessions wait for the end of the same tenure. Returns
-// nothing if the owner no longer holds the lease, or at the deadline.
+// Renews the owner's tenure once its row is unlocked. Queueing would put us behind backends that
+// are waiting for this very tenure to end. Returns nullopt at the deadline, or if the owner has
+// lost the lease.
 std::optional<std::int64_t> renew_outside_queue(const WaitingCall &call, const Request &request) {
     const WaitLoop loop = begin_wait_loop();
     std::optional<std::int64_t> token;
@@ -144,23 +142,22 @@ std::optional<std::int64_t> renew_outside_queue(const WaitingCall &call, const R
     return token;
 }
 
-// Waits for the turn in the queue of the lease, and then calls `try_grant` until it has a
-// result.
+// Joins the queue, and runs acquire_at_head() when our turn comes.
 template <typename TryGrant>
 Attempt acquire_in_queue(const WaitingCall &call, const Request &request, TryGrant try_grant) {
     const LOCKTAG queue = queue_tag(gate_tag(request.name));
-    if (!wait_for_lock(queue, ExclusiveLock, {call.deadline, false, true}))
+    if (!wait_for_lock(queue, ExclusiveLock,
+                       {call.deadline, /*lock_timeout=*/false, /*is_routine=*/true}))
         return {};
     const Attempt attempt = acquire_at_head(call, request, try_grant);
-    // Keeps the place in the queue if the commit follows at once. Otherwise the next session in the
-    // queue would only wait for the gate.
+    // If the grant is about to commit, let the commit release the queue lock. Released now, it
+    // would only move the next waiter on to blocking on our gate.
     if (attempt.outcome != Outcome::granted || !call.owns_transaction)
         release_lock(queue, ExclusiveLock);
     return attempt;
 }
 
-// Waits in the queue for a grant or a hand-over. A session that a holder has chosen just before the
-// deadline waits for the commit. Otherwise its owner would hold the lease without knowing it.
+// Waits in the queue for a grant or a hand-over.
 Attempt acquire_as_candidate(const WaitingCall &call, Request request) {
     request.is_candidate = become_candidate(request, call.deadline);
     const Attempt attempt = acquire_in_queue(
@@ -168,6 +165,8 @@ Attempt acquire_as_candidate(const WaitingCall &call, Request request) {
     const bool was_chosen = withdraw_candidacy();
     if (attempt.outcome == Outcome::granted || !was_chosen)
         return attempt;
+    // A holder chose us just before the deadline. Wait for its commit and accept, or our owner
+    // would hold the lease without knowing it.
     wait_for_gate(gate_tag(request.name), gate_shared, {read_clock() + max_hand_over_wait});
     const Attempt last = open_and_grant(call, request, QueuePosition::none);
     if (last.outcome == Outcome::granted)
@@ -182,11 +181,11 @@ MultiAttempt open_and_grant(const WaitingCall &call, const MultiRequest &request
     });
 }
 
-// Waits in the queue of one of the leases, and attempts to get all of them when it is the first
-// there. Returns the last attempt, without its lockers.
+// Queues for one lease and, once at the head, tries to acquire them all. The result omits the
+// lockers, whose memory has been freed.
 MultiAttempt acquire_all_in_queue(const WaitingCall &call, const MultiRequest &request,
                                   int queue_index, std::int64_t *tokens) {
-    withdraw_candidacy(); // of an earlier call that has failed
+    withdraw_candidacy(); // an earlier lease_acquire() may have failed without withdrawing
     MultiAttempt last{{Outcome::unavailable}, queue_index};
     acquire_in_queue(call, request.at(queue_index), [&]() -> Attempt {
         const MultiAttempt result = open_and_grant(call, request, queue_index, tokens);
@@ -198,11 +197,15 @@ MultiAttempt acquire_all_in_queue(const WaitingCall &call, const MultiRequest &r
     return last;
 }
 
-// If all leases are available, sessions gather in the first queue, so that they do not swap places
-// for ever. A session goes to a later queue only after that queue has stopped it twice in a row.
+// Chooses the queue for lease_acquire_all(), normally that of the lease that blocks it.
+//
+// When all the leases are available but have waiters, the heads of two queues yield to each other.
+// If each moved to the other's queue, they could swap forever, so all go to the first nonempty
+// queue in name order. Only after yielding twice in a row does a backend join the queue that it
+// yielded to.
 struct QueueChoice {
-    int blocking_index = 0; // the place of the lease that has stopped the last attempt
-    int queued_streak = 0;
+    int blocking_index = 0; // the lease that blocked our last attempt as a head
+    int queued_streak = 0;  // consecutive such attempts that ended with Outcome::queued
 
     void record(const MultiAttempt &last) {
         queued_streak = last.attempt.outcome == Outcome::queued ? queued_streak + 1 : 0;
@@ -233,8 +236,8 @@ std::optional<std::int64_t> acquire_lease(const WaitingCall &call, const Request
     return attempt.token;
 }
 
-// An attempt outside of the queues finds the lease to wait for. This is never one that the owner
-// holds, because other sessions wait in its queue for the end of that tenure.
+// Each iteration starts with an attempt outside any queue, which finds the lease to wait for. We
+// never queue for a lease that the owner holds: see renew_outside_queue().
 bool acquire_leases(const WaitingCall &call, const MultiRequest &request, std::int64_t *tokens) {
     const WaitLoop loop = begin_wait_loop();
     PurgeWait purge_wait;
@@ -242,7 +245,7 @@ bool acquire_leases(const WaitingCall &call, const MultiRequest &request, std::i
     bool held = false;
     for (bool timed_out = false; !held && !timed_out;) {
         begin_iteration(loop);
-        const auto [attempt, index] = open_and_grant(call, request, -1, tokens);
+        const auto [attempt, index] = open_and_grant(call, request, /*queue_index=*/-1, tokens);
         if (attempt.outcome == Outcome::granted) {
             exit_unless_connected(client_is_reachable());
             held = true;

@@ -1,7 +1,21 @@
-// Waits for one or several leases in their queues.
-// Invariants: only the first session in a queue attempts to get the lease. Between its last wait
-// and the grant, it checks that its client is still connected. A session waits in one queue at a
-// time, and holds none of the leases that it waits for.
+// The wait queue behind lease_acquire() and lease_acquire_all().
+//
+// Each lease has a heavyweight queue lock. The backend that holds it is the "head", and the others
+// wait for it, so the lock manager keeps them in arrival order and removes those that cancel or
+// exit. lease_try() fails while the lock is held, so it cannot jump the queue.
+//
+// The head takes the gate after the queue lock, and alternates between attempts and waits:
+// - If the lease is held or cooling, it sleeps on its latch until the expiry, for at most a second.
+//   A release wakes it earlier (see locks/wake.hpp).
+// - If the row is locked, it waits for the locking transactions.
+// - If the gate is locked, as by fences of an expired tenure, it waits for the gate.
+//
+// lease_acquire_all() queues only for the first lease that blocks it, because joining every queue
+// would block leases that are free.
+//
+// Invariants: within a queue, only the head tries to acquire the lease. Between its last wait and
+// the grant, it checks that its client is still connected. A backend is in one queue at a time, and
+// acquires none of its leases until it can have them all.
 #ifndef LEASE_WAITING_QUEUE_HPP
 #define LEASE_WAITING_QUEUE_HPP
 
@@ -10,16 +24,15 @@
 
 namespace lease {
 
-// Waits in the queue until the deadline, and returns the token. Returns nothing if the lease was
-// not available before. If a purge has locked the row at the deadline, the first session in the
-// queue waits for the purge, up to purge_wait_limit(). It also waits up to a second for an
-// uncommitted hand-over to it. `own_row_locked` says that the owner holds the lease, but another
-// transaction has locked its row. Errors: 22008, 40P01, 57014.
+// Returns the token, or nullopt at the deadline. The call can overrun the deadline by up to
+// purge_wait_limit() for a purge, and by up to a second for an uncommitted hand-over to it. Set
+// `own_row_locked` if the caller's first attempt had that outcome. Errors: 22008 if the expiry is
+// out of range; deadlock or cancel.
 std::optional<std::int64_t> acquire_lease(const WaitingCall &call, const Request &request,
                                           bool own_row_locked);
 
-// Waits until the deadline for all leases, and stores their tokens. Returns false if they were not
-// available together before. Errors: as above.
+// Like acquire_lease(), but waits until all the leases are available together, and stores their
+// tokens. Returns false at the deadline.
 bool acquire_leases(const WaitingCall &call, const MultiRequest &request, std::int64_t *tokens);
 
 } // namespace lease

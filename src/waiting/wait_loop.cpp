@@ -3,7 +3,7 @@
 #include "session/keepalive.hpp"
 
 extern "C" {
-// Declared in libpq/libpq.h, which needs headers of Kerberos.
+// Declared in libpq/libpq.h, which cannot be included without Kerberos headers.
 bool pq_check_connection(void);
 }
 
@@ -34,7 +34,7 @@ void begin_iteration(const WaitLoop &loop) {
     exit_unless_connected(!can_detect_disconnect() || pq_check_connection());
 }
 
-// The server itself does not notice that the client of a sleeping session has disconnected.
+// By default, PostgreSQL does not notice a disconnect while the backend sleeps.
 void exit_unless_connected(bool is_connected) {
     if (!is_connected) {
         ClientConnectionLost = true;
@@ -56,7 +56,7 @@ void sleep_until(Usec instant) {
     const Usec length = instant - read_clock();
     if (length <= 0)
         return;
-    // A session that outlived its client could be chosen for a hand-over.
+    // Watch the socket too, because a backend that outlived its client could receive a hand-over.
     const int closed = can_detect_disconnect() ? WL_SOCKET_CLOSED : 0;
     WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | closed,
                       closed != 0 ? client_socket() : PGINVALID_SOCKET, (long)(length / 1000) + 1,

@@ -1,6 +1,8 @@
-// The loop of a call that waits for a lease or watches it: sleep, check the client, read the row.
-// Invariant: between two rounds, the call holds no buffer pin and no lock on the table, and no
-// snapshot except that of its caller.
+// Building blocks for the loops in queue.cpp and watch.cpp, which check the client, read the row,
+// and sleep.
+//
+// Invariant: a sleeping call holds no buffer pin, no table lock, and no snapshot except its
+// caller's, so that a long wait does not hold up VACUUM or DDL.
 #ifndef LEASE_WAITING_WAIT_LOOP_HPP
 #define LEASE_WAITING_WAIT_LOOP_HPP
 
@@ -9,14 +11,12 @@
 
 namespace lease {
 
-// A call that waits.
 struct WaitingCall {
-    Oid function = InvalidOid; // the called function, by which the table is found
+    Oid function = InvalidOid; // for open_table()
     std::optional<Usec> deadline;
-    bool owns_transaction = false; // the transaction has only this call, and ends after it
+    bool owns_transaction = false; // the transaction contains only this CALL, so we may commit it
 };
 
-// The memory contexts of a loop.
 struct WaitLoop {
     MemoryContext caller;
     MemoryContext per_iteration;
@@ -24,25 +24,24 @@ struct WaitLoop {
 WaitLoop begin_wait_loop();
 void end_wait_loop(const WaitLoop &loop);
 
-// Begins a round: frees the memory of the last one, accepts new wake-ups, and ends the session if
-// its client has disconnected.
+// Resets the per-iteration memory context and the latch, and exits if the client has disconnected.
 void begin_iteration(const WaitLoop &loop);
 
-// Ends the session unless the client is connected.
+// Terminates the backend, as for a lost connection, if the argument is false.
 void exit_unless_connected(bool is_connected);
 
 inline bool deadline_passed(std::optional<Usec> deadline) {
     return deadline && *deadline <= read_clock();
 }
 
-// Returns when the next round is due without a wake-up: at `instant` (0: unknown), at the deadline,
-// or after a second.
+// Returns the earliest of `instant` (ignored if 0), the deadline, and one second from now.
 Usec next_poll_at(Usec instant, std::optional<Usec> deadline);
 
-// Sleeps until this time or a wake-up, or until the client disconnects.
+// Returns early if the latch is set or the client disconnects.
 void sleep_until(Usec instant);
 
-// Calls `callback` with the open table and a new snapshot. Returns its result.
+// Runs `callback` with the table open and a fresh snapshot, and then drops both. A catalog snapshot
+// is used because it does not become the transaction snapshot under REPEATABLE READ.
 template <typename Callback> auto with_open_table(const WaitingCall &call, Callback callback) {
     Table table = open_table(call.function, AccessShareLock);
     PushActiveSnapshot(GetCatalogSnapshot(RelationGetRelid(table.heap)));
@@ -50,6 +49,7 @@ template <typename Callback> auto with_open_table(const WaitingCall &call, Callb
     PopActiveSnapshot();
     close_table(table);
     InvalidateCatalogSnapshotConditionally();
+    // CREATE INDEX CONCURRENTLY may have seen our lock or snapshot, and be waiting for our VXID.
     if (call.owns_transaction && !TransactionIdIsValid(GetTopTransactionIdIfAny()))
         server::assign_new_vxid();
     return result;

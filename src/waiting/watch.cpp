@@ -8,21 +8,22 @@ namespace lease {
 
 namespace {
 
-// A successor that takes longer to accept a hand-over may be stopped.
+// How long we wait for a successor to start accepting a hand-over. Its process may be suspended.
 constexpr Usec max_successor_delay = 2000000;
 
-// Has no optional token: gcc compares the unset values of empty optionals, which valgrind reports.
+// Avoids std::optional, because GCC compares the values of empty ones, which Valgrind reports.
 struct CurrentHolder {
     bool is_held = false;
     std::int64_t token = 0;
     Usec expiry = 0;
-    bool is_accepting = false; // has not yet committed its acceptance of a hand-over
-    Lockers acceptance = {};   // the transaction of this acceptance, once it has changed the row
+    bool is_accepting = false; // received a hand-over, and has not committed its acceptance
+    Lockers acceptance = {};   // the accepting transaction, once it has updated the row
 };
 
-// A successor changes the row before it leaves the queue. So this looks at the queue first.
+// Sets `is_accepting` and `acceptance`.
 void check_pending_hand_over(const LeaseTuple &lease, CurrentHolder &holder) {
     const Row &row = lease.row;
+    // A pending hand-over follows a release, has not been renewed, and is not our own write.
     if (row.last_end != TenureEnd::released ||
         row.renewed_at.value_or(0) != row.acquired_at.value_or(0) ||
         TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(lease.tuple.t_data)))
@@ -31,6 +32,8 @@ void check_pending_hand_over(const LeaseTuple &lease, CurrentHolder &holder) {
     const PGPROC *successor = process_chosen_for(gate, row.token);
     if (successor == nullptr)
         return;
+    // The successor updates the row before it leaves the queue, so checking the queue first ensures
+    // that we see it in one of the two.
     const std::optional<Candidate> first = first_candidate(gate);
     const Lockers lockers = lockers_of(lease);
     if (is_change_blocked(lockers))
@@ -68,8 +71,9 @@ std::optional<std::int64_t> watch_lease(const WaitingCall &call, std::string_vie
     for (;;) {
         const bool timed_out = deadline_passed(call.deadline);
         begin_iteration(loop);
-        // Looks for uncommitted changes before it reads the row. So it either waits for a change or
-        // reads its result. An uncommitted change may not wake a session that began to watch later.
+        // A transaction that already holds the gate may have looked for watchers before we arrived.
+        // List such writers before reading the row, so that we either see their change or wait for
+        // them.
         int count = 0;
         const VirtualTransactionId *writers = GetLockConflicts(&gate, gate_shared, &count);
         holder = find_current_holder(call, name, last.token);
@@ -78,8 +82,8 @@ std::optional<std::int64_t> watch_lease(const WaitingCall &call, std::string_vie
             break;
         const Usec until = next_poll_at(holder.expiry, call.deadline);
         for (int i = 0; i < count; i++)
-            wait_for_transaction(writers[i], {until, false, true});
-        wait_for_lockers(holder.acceptance, {until, false, true});
+            wait_for_transaction(writers[i], {until, /*lock_timeout=*/false, /*is_routine=*/true});
+        wait_for_lockers(holder.acceptance, {until, /*lock_timeout=*/false, /*is_routine=*/true});
         if (count == 0 && holder.acceptance.count == 0)
             sleep_until(until);
     }

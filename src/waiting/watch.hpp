@@ -1,6 +1,6 @@
-// Waits for a change of the current tenure.
-// Invariant: a session that watches a lease holds its watch lock before it reads the row, so that
-// each later change wakes it. The gate cannot serve as this lock, because each try would then fail.
+// Implements lease_watch(), which waits for a lease to change hands without trying to acquire it.
+// Invariant: a watcher takes the watch lock before it reads the row, so that every later change
+// wakes it. Sharing the gate instead would make every lease_try() fail.
 #ifndef LEASE_WAITING_WATCH_HPP
 #define LEASE_WAITING_WATCH_HPP
 
@@ -10,10 +10,9 @@
 
 namespace lease {
 
-// Waits until the current token differs from `known`, or until the deadline. `known` is empty if no
-// owner held the lease. Returns the current token, or nothing if no owner holds the lease. After a
-// hand-over to a waiting session, it also waits for that session's transaction, which may set a
-// note. Errors: 40P01, 57014.
+// Waits until the current token differs from `known`, or until the deadline, and returns it. In
+// both, nullopt means that nobody holds the lease. After a hand-over to a waiter, this also waits
+// for the transaction that accepts it, which may set a note. Errors: deadlock or cancel.
 std::optional<std::int64_t> watch_lease(const WaitingCall &call, std::string_view name,
                                         std::optional<std::int64_t> known);
 
