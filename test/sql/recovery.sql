@@ -1,4 +1,4 @@
--- The recovery period. ALTER SEQUENCE .. RESTART resets the register as a recovery does. With a setting of one day, the
+-- The recovery period. ALTER SEQUENCE .. RESTART resets dist_lock_recovery as a recovery does. With a setting of one day, the
 -- period that follows lasts longer than this test. server/recovery/015_recovery has crashes, promotions and backups.
 CREATE EXTENSION lease;
 SET client_min_messages = error;
@@ -51,7 +51,7 @@ SELECT lease_recovery_end();
 RESET ROLE;
 DROP ROLE regress_lease_user;
 
--- The registers must be as the extension makes them.
+-- The recovery sequences must be as the extension makes them.
 ALTER SEQUENCE dist_lock_recovery SET LOGGED;
 SELECT lease_try('new', 'me', '1 h');
 ALTER SEQUENCE dist_lock_recovery SET UNLOGGED;
@@ -64,8 +64,8 @@ ALTER EXTENSION lease ADD SEQUENCE dist_lock_grace;
 SELECT lease_try('new', 'me', '1 h');
 DROP EXTENSION lease;
 
--- The objects of version 1.0 have no registers, and a sequence of this name is not one. After an update, open sessions
--- use the registers.
+-- The objects of version 1.0 have no recovery sequences, and a sequence of this name is not one. After an update, open sessions
+-- use the recovery sequences.
 CREATE EXTENSION lease VERSION '1.0';
 CREATE SEQUENCE dist_lock_recovery;
 SET lease.recovery_grace = '1 d';

@@ -135,20 +135,20 @@ $backup->safe_psql('postgres', $forgotten);
 is($session->must(q{SELECT lease_recovery_end() > now(), lease_try('lost', 'you', '1 s')}), 't|f', 'the documented statement begins a recovery period');
 $session->must(q{CALL lease_acquire('lost', 'you', '1 s')});
 
-# A database that is made from another one has its registers. So it grants leases, and its next tokens are higher.
+# A database that is made from another one has its recovery sequences. So it grants leases, and its next tokens are higher.
 $session->quit;
 $lost = $backup->safe_psql('postgres', 'SELECT max(token) FROM dist_lock');
 $backup->safe_psql('template1', 'CREATE DATABASE made TEMPLATE postgres');
 $session = Lease::Session->connect($backup, database => 'made');
 cmp_ok(token_of($session, 'next 2', 'me', '1 s'), '>', $lost, 'CREATE DATABASE .. TEMPLATE: the next token is higher');
 
-# A session that has used the objects of version 1.0 uses the registers after an update.
+# A session that has used the objects of version 1.0 uses the recovery sequences after an update.
 $session->must(q{DROP EXTENSION lease; CREATE EXTENSION lease VERSION '1.0'});
 my $open = Lease::Session->connect($backup, database => 'made');
 $open->must(q{SELECT 1/lease_try('job', 'me', '1 h')::int});
 $session->must('ALTER EXTENSION lease UPDATE');
 $open->must(q{SELECT 1/lease_renew('job', 'me', '1 s')::int});
-is($session->must('SELECT last_value FROM dist_lock_grace'), $grace * 1000000, 'an open session uses the registers after an update');
+is($session->must('SELECT last_value FROM dist_lock_grace'), $grace * 1000000, 'an open session uses the recovery sequences after an update');
 
 Lease::Node::unhurt($_) for $primary, $off, $on, $backup;
 $backup->stop;
