@@ -227,6 +227,14 @@ def test_lease_from_an_async_pool_is_renewed_while_the_loop_is_blocked():
     asyncio.run(main())
 
 
+@pytest.mark.parametrize("driver", [psycopg, psycopg2])
+def test_log_shows_no_password_from_the_invalid_url_of_a_function(driver, caplog):
+    with Leases(lambda: driver.connect("postgresql://secret:very%hidden@/jobs")) as leases:
+        pytest.raises(driver.ProgrammingError, leases.acquire, "k", wait=0.5)
+    assert "invalid percent-encoded token" in caplog.text
+    assert "hidden" not in caplog.text
+
+
 def test_function_that_connects_may_change_its_password():
     with Leases(lambda: psycopg.connect(user="secret", password=password)) as leases:
         password = "wrong"

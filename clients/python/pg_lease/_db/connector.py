@@ -12,6 +12,7 @@ from .._errors import Unanswered, Unconnected, mark_as_timeout, one_line, sqlsta
 from .._process import Process
 from .policy import Policy, Route
 from .session import Server, Session
+from .settings import redacted
 from .sources import CONSTANT_IDENTITY, Identity, Source
 
 
@@ -89,7 +90,10 @@ class Connector:
             if "timeout expired" in str(error):
                 error.args = (str(error).strip() + self._advice(),)
                 mark_as_timeout(error)
-            raise Unconnected(one_line(error), sqlstate(error)) from error
+            message, state = one_line(error), sqlstate(error)
+            # The message is logged, and the library cannot validate the string of a function.
+            is_invalid_dsn = type(error).__name__ == "ProgrammingError" and not state
+            raise Unconnected(redacted(message) if is_invalid_dsn else message, state) from error
         if not self._first:
             self._user, self._first = session.user, identity
         self.blocks_process = session.driver.blocks_process

@@ -65,9 +65,14 @@ def parse(dsn: str) -> dict[str, Any]:
         return _with_spaces_in_paths(settings) if is_url else settings
     except driver.ProgrammingError as error:
         message = str(error).strip()
-    if re.search("password|://", dsn) and "invalid URI query parameter" not in message:
-        message = re.sub(r'(?s)"(?!=").*"', '"..."', message.replace('"="', "="))
-    raise driver.ProgrammingError(message)
+    raise driver.ProgrammingError(redacted(message) if re.search("password|://", dsn) else message)
+
+
+def redacted(message: str) -> str:
+    """Hides what libpq quotes from an invalid connection string, which may be the password."""
+    if "invalid URI query parameter" in message:
+        return message
+    return re.sub(r'(?s)"(?!=").*"', '"..."', message.replace('"="', "="))
 
 
 def _with_spaces_in_paths(settings: dict[str, Any]) -> dict[str, Any]:
