@@ -69,9 +69,17 @@ def sqlstate(error: BaseException) -> str:
     return getattr(_fields(error), "sqlstate", None) or ""
 
 
+def message_of(error: BaseException) -> str:
+    """Returns the message of an error, or the name of its class if it has none."""
+    try:
+        return str(error) or type(error).__name__
+    except Exception:  # For example, the message refers to a detached ORM object.
+        return type(error).__name__
+
+
 def one_line(error: BaseException) -> str:
     """Returns the message of an error, without the details and hints below it."""
-    return str(error).strip().partition("\n")[0] or type(error).__name__
+    return message_of(error).strip().partition("\n")[0] or type(error).__name__
 
 
 def with_detail(error: BaseException) -> str:

@@ -9,12 +9,14 @@ import signal
 import subprocess
 import sys
 import threading
+from contextlib import suppress
 from unittest import mock
 
 import pytest
 
 from helpers import DSN, ENVIRONMENT, OURS, TESTED, nothing, program, sql, state, until
 from pg_lease import Leases, Lost, aio
+from pg_lease.testing import lose
 
 POOLS = {
     "psycopg_pool": "psycopg_pool.ConnectionPool(min_size=1, max_size=4, open=True)",
@@ -62,6 +64,19 @@ def test_child_of_fork_borrows_only_from_a_pool_that_was_closed():
     assert "from before fork()" in result.stdout
 
 
+def test_child_of_fork_renews_no_lease_of_its_dead_parent_under_gevent() -> None:
+    result = program("""
+        from gevent import monkey; monkey.patch_all()
+        import os, pg_lease
+        leases = pg_lease.Leases()
+        inherited = leases.acquire("k", ttl=1)
+        if os.fork():
+            os._exit(0)
+        print(leases.run("k", id, wait=20))
+    """)
+    assert result.stdout == "True\n", result.stderr
+
+
 def test_copies_of_a_process_from_one_snapshot_have_different_owners(leases, monkeypatch):
     monkeypatch.setattr(random.Random, "getrandbits", lambda *_: 7)
     with leases.acquire("k"):
@@ -73,7 +88,10 @@ def test_copies_of_a_process_from_one_snapshot_have_different_owners(leases, mon
 def test_signal_handler_that_raises_anywhere_in_run_leaves_no_lease(kind, is_run, db, monkeypatch):
     """Python runs a handler when a function begins, and after a function of C."""
 
-    def interrupt(frame, event, _):
+    def interrupt(frame, event, function):
+        # No handler runs between a lock's __enter__ and its block, except by a bug in Python 3.14.
+        if event == "c_return" and function.__name__ == "__enter__":
+            return
         if event in ("call", "c_return") and next(points) == point:
             raised.append(f"{frame.f_code.co_qualname}:{frame.f_lineno}")
             raise kind("signal")
@@ -206,6 +224,22 @@ def test_tasks_that_lose_their_leases_together_stop_before_the_first_release():
             await asyncio.gather(*tasks)
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("names", [("inner", "outer"), ("outer", "inner")])
+def test_outer_block_stops_if_nested_leases_are_both_lost(names: tuple[str, str]) -> None:
+    async def main() -> None:
+        async with aio.Leases(DSN) as leases, leases.acquire("outer"):
+            with suppress(Lost):
+                async with await leases.try_acquire("inner"):
+                    for name in names:
+                        lose(leases, name)
+                    await asyncio.sleep(60)
+            await asyncio.sleep(60)
+            pytest.fail("the outer block was not cancelled")
+
+    with pytest.raises(Lost, match="outer"):
+        asyncio.run(main())
 
 
 def test_library_needs_no_unix_sockets():
