@@ -119,6 +119,45 @@ for (const [kind, commit] of Object.entries({ 'a COMMIT': commitNow, 'a lazy COM
     assert.notEqual(await sql('SELECT state FROM lease_runs WHERE name = $1', name), 'succeeded');
   });
 
+for (const cause of ['an abort', 'close()'])
+  test(`a slow write that is in flight when finish() rejects because of ${cause} does not commit`, async (t) => {
+    const name = `slow write before ${cause}`;
+    const [blocker, client] = [await begin(t), await beginPipeline(t)];
+    await blocker.query('LOCK queued');
+    await runInterrupted(t, name, cause, async (lease) => {
+      const written = write(client, name);
+      const finished = lease.finish(client).finally(() => blocker.query('COMMIT'));
+      await Promise.allSettled([finished, written.then(() => client.query('COMMIT'))]);
+      await finished;
+    });
+    assert.equal(await countWrites(name), '0');
+  });
+
+test('a slow write does not commit although an earlier statement returned just before finish() rejected', async (t) => {
+  const name = 'second in flight';
+  const [blocker, client] = [await begin(t), await beginPipeline(t)];
+  await blocker.query('LOCK queued');
+  await runInterrupted(t, name, 'an abort', async (lease) => {
+    const [earlier, written] = [client.query('SELECT'), write(client, name)];
+    await earlier;
+    await lease.finish(client).finally(() => Promise.all([blocker.query('COMMIT'), written]));
+  });
+  await client.query('COMMIT');
+  assert.equal(await countWrites(name), '0');
+});
+
+test('a pipeline with nothing in flight can still commit after finish() has rejected during a hang', async (t) => {
+  const name = 'idle before a hang';
+  const client = await beginPipeline(t);
+  await runInterrupted(t, name, 'an abort', async (lease) => {
+    await write(client, name);
+    client.connection.stream.cork();
+    await lease.finish(client).finally(() => client.connection.stream.uncork());
+  });
+  await client.query('COMMIT');
+  assert.equal(await countWrites(name), '1');
+});
+
 test('a release knows of a fence that was queued after an abort, and logs no error on the server', async (t) => {
   const client = await begin(t);
   const stop = new AbortController();
