@@ -22,6 +22,9 @@ const { CONNECT_TIMEOUT, SHARING_WINDOW } = require('./timeouts.js');
  */
 
 const CONNECT_TIMED_OUT = 'could not connect in time (raise connectionTimeoutMillis to allow more time)';
+const OPEN_TRANSACTION =
+  'a new connection has an open transaction, so its leases and runs are not committed, and jobs may run again: ' +
+  'send COMMIT in the hook or function that sent BEGIN';
 const TOO_MANY_CONNECTIONS = '53300';
 const ROLE_DROPPED = '42704';
 /** The server is a standby, the functions have moved to another schema, or the session's role was dropped. */
@@ -223,6 +226,8 @@ class Connections {
       this.hasConnected = true;
       this.idle.noteConnect(session.address);
       await session.findSchema(Math.min(until, now() + queryTimeout), stop);
+      // pg never begins a transaction by itself, so this one is the application's, perhaps for a test to roll back.
+      if (session.isInTransaction) this.#events.logThrottled('transaction', OPEN_TRANSACTION);
       this.hasBatches = session.sql.hasBatches;
       return session;
     } catch (error) {

@@ -76,7 +76,10 @@ function afterLoss(error, loss) {
   }
   /** @param {any} cause */
   const indicatesLoss = (cause) =>
-    cause === loss || cause.name === 'AbortError' || LOSS_CODE.test(cause.code) || LOSS_MESSAGE.test(cause.message);
+    cause === loss ||
+    cause.name === 'AbortError' ||
+    LOSS_CODE.test(cause.code) ||
+    LOSS_MESSAGE.test(printable(() => cause.message));
   if (causesOf(error).some(indicatesLoss)) causedByLoss.add(error);
   return error;
 }
@@ -118,12 +121,25 @@ const isTransient = (error) =>
 const isRolledBack = (error) => isPermanent(error) || /^(25006|3F000|40001|40P01|53200|55P03)/.test(error?.code);
 
 /**
+ * Returns the text of an error, or a placeholder if reading it throws, as a getter of the application's error can.
+ *
+ * @param {() => unknown} read
+ */
+function printable(read) {
+  try {
+    return String(read());
+  } catch {
+    return 'an error that cannot be printed';
+  }
+}
+
+/**
  * Returns a one-line description. An error for several addresses has a code but no message.
  *
  * @param {any} error
  * @returns {string}
  */
-const summaryOf = (error) => String(error?.message || error?.code || error).split('\n')[0];
+const summaryOf = (error) => printable(() => error?.message || error?.code || error).split('\n')[0];
 
 /** Tracks consecutive errors of one operation, logs the first, and computes the backoff. */
 class Outage {
@@ -177,4 +193,5 @@ exports.isAuthError = isAuthError;
 exports.isRefusal = isRefusal;
 exports.isRolledBack = isRolledBack;
 exports.isTransient = isTransient;
+exports.printable = printable;
 exports.summaryOf = summaryOf;

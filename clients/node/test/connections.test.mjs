@@ -39,6 +39,14 @@ test('the hooks of a pool prepare the connections of the library', async (t) => 
   }
 });
 
+test('a transaction that a hook leaves open gets a warning, and is not committed', async (t) => {
+  const [own, lines] = open(t, new pg.Pool({ database, onConnect: (client) => client.query('BEGIN') }));
+  assert.equal(await own.run('uncommitted', () => {}), true);
+  await own.close();
+  assert.equal(await sql("SELECT count(*) FROM leases WHERE name = 'uncommitted'"), '0');
+  assert.match(lines.join(), /^a new connection has an open transaction/);
+});
+
 test('the setting binary does not change the results', async (t) => {
   const settings = { database, binary: true };
   for (const source of [settings, new pg.Pool(settings), () => new pg.Client(settings)]) {
