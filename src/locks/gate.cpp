@@ -132,7 +132,7 @@ bool is_same_lease(const LOCKTAG &one, const LOCKTAG &other) {
 int max_gates() {
     constexpr int64 spare_memory_cap = 10000;
     const int64 size = (int64)max_locks_per_xact * (MaxBackends + max_prepared_xacts);
-    const int64 grown = Min(size + size / 3, spare_memory_cap);
+    const int64 grown = server::lock_table_grows ? Min(size + size / 3, spare_memory_cap) : size;
     return (int)Min(Max(size, grown), PG_INT32_MAX);
 }
 

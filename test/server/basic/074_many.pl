@@ -49,6 +49,15 @@ is($look->query(q{SELECT lease_try_all('{b,a}', '', '1 h')}), '22023', 'an empty
 is($look->query(q{SELECT lease_try_all('{b,a}', CASE WHEN pg_cancel_backend(pg_backend_pid()) THEN '' END, '1 h')}),
 	'57014', 'the sort of the names can be cancelled');
 
+# PostgreSQL 19 has doubled this default, because its lock table cannot grow. An upgrade may keep the old value.
+if ($look->must('SHOW server_version_num') >= 190_000)
+{
+	$node->append_conf('postgresql.conf', 'max_locks_per_transaction = 64');
+	$node->restart;
+	like(Lease::Session->connect($node)->send('SELECT lease_try_all(' . names(30_001, 40_000) . q{, 'me', '1 h')})->answer->{message},
+		qr/^too many leases/, 'a call that exceeds a lock table of fixed size is refused before it fills the table');
+}
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();
