@@ -2,9 +2,10 @@
 -- Installs or upgrades lease in PL/pgSQL, for servers that cannot load the extension. The owner of the database runs
 -- this file with psql, in a web console or as a migration. It is one statement, and leaves all settings as they were.
 --
--- The public functions are SECURITY DEFINER with a fixed search_path, which their private helpers in lease_internal
+-- Most lease functions are SECURITY DEFINER with a fixed search_path, which their private helpers in lease_internal
 -- inherit. Variables qualify their types and collations nevertheless, because plpgsql_validator() lets any role compile
--- a function under its own search_path, and the session keeps the result.
+-- a function under its own search_path, and the session keeps the result. The procedures, and the
+-- functions for runs, have only their caller's privileges.
 --
 -- A tenure is one owner's uninterrupted hold on a lease, and has one token. The gate is the lock that orders tenures
 -- and fences (see gate.sql). A claimant is the owner name that a caller presents.
@@ -717,8 +718,8 @@ LANGUAGE sql AS $$
     SELECT pg_advisory_xact_lock(lease_internal.gate_key(lease_name))
 $$;
 
--- Upgrades this transaction's shared gate to exclusive mode. It uses a very short wait, because PostgreSQL lets a
--- lock's holder pass the other waiters only if its request may wait.
+-- Upgrades this transaction's shared gate to exclusive mode. It uses a very short wait, because before PostgreSQL 17, a
+-- lock's holder can pass the other waiters only if its request may wait.
 CREATE OR REPLACE FUNCTION lease_internal.try_own_gate(lease_name text) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
 BEGIN
@@ -1046,8 +1047,9 @@ BEGIN
     RETURN token;
 END $$;
 
--- The queue is a table with one row for each waiting call, because a lock would not outlast the call's commits. A
--- random ticket identifies the row, and the call refreshes it every second.
+-- The queue is a table with one row for each waiting call, because a transaction-level lock would not outlast the
+-- call's commits, and a session-level lock is unsafe behind a pooler. A random ticket identifies the row, and the call
+-- refreshes it every second.
 -- Invariant: the queue only decides the order. A wrong or missing row never gives a lease two holders.
 
 -- Returns the PIDs of the waiters ahead of this ticket, or of all waiters if it is NULL. Some may have exited.
@@ -2368,8 +2370,8 @@ END $$;
 
 -- Sleeps until an attempt is worthwhile, or the round is over. Returns:
 --   released   the caller heads the queue of a released lease
---   look       the caller is not queued yet, the lease has expired or has no row, or the claimant holds it now
---   none       nothing has changed
+--   look       the caller is not queued yet, heads the queue of an expired or missing lease, or holds the lease now
+--   none       the round ended before any of these happened
 --
 -- When the first waiter ends its round, the others wake up in turn and end theirs. They therefore rarely reach
 -- lock_timeout, whose error could swallow a simultaneous cancel request.
@@ -2440,9 +2442,10 @@ EXCEPTION WHEN invalid_transaction_termination THEN
     may := SQLERRM OPERATOR(pg_catalog.<>) lease_internal.refusal_to_commit();
 END $$;
 
--- Finds out whether the CALL has its transaction to itself. The client must have sent it outside a transaction block,
--- so `context`, the procedure's call stack, has one line. The transaction must also have neither written nor fenced, as
--- the arguments or an earlier statement of a pipeline may have. A fence assigns no XID, so it needs its own test.
+-- Finds out whether the CALL has its transaction to itself. It must run outside a transaction block, and come directly
+-- from the client, in which case `context`, the procedure's call stack, has one line. The transaction must also have
+-- neither written nor fenced, as the arguments or an earlier statement of a pipeline may have. A fence assigns no XID,
+-- so it needs its own test.
 CREATE OR REPLACE PROCEDURE lease_internal.owns_transaction(context text, OUT owns boolean)
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -3642,8 +3645,8 @@ BEGIN
     PERFORM set_config('citus.enable_ddl_propagation', 'on', true) WHERE propagation = 'on';
 END $$;
 
--- Grants the internal routines that callers execute with their own privileges: through the procedures of wait.sql,
--- through the runs, or directly, as the libraries do with release_async(). Each must be safe under any search_path.
+-- Grants the internal routines on which callers need EXECUTE, because they call them through the procedures, through
+-- the runs, or directly, as the libraries do with release_async(). Each must be safe under any search_path.
 CREATE OR REPLACE FUNCTION lease_internal.share_internals() RETURNS void
 LANGUAGE sql SET search_path = lease_internal, pg_temp AS $$
     SELECT run_each(ARRAY(

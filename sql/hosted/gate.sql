@@ -31,8 +31,8 @@ LANGUAGE sql AS $$
     SELECT pg_advisory_xact_lock(lease_internal.gate_key(lease_name))
 $$;
 
--- Upgrades this transaction's shared gate to exclusive mode. It uses a very short wait, because PostgreSQL lets a
--- lock's holder pass the other waiters only if its request may wait.
+-- Upgrades this transaction's shared gate to exclusive mode. It uses a very short wait, because before PostgreSQL 17, a
+-- lock's holder can pass the other waiters only if its request may wait.
 CREATE OR REPLACE FUNCTION lease_internal.try_own_gate(lease_name text) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
 BEGIN

@@ -1,5 +1,5 @@
 // The C helper that deletes leases for the SQL routine lease_purge_prefix().
-// Invariant: the user needs EXECUTE on lease_purge_batches(), as for lease_purge_all().
+// Invariant: the user needs EXECUTE on lease_purge_batches(), so one grant covers both procedures.
 
 #include "entry/arguments.hpp"
 #include "entry/open_for_writing.hpp"

@@ -15,8 +15,8 @@
 // restarted after a crash, which no session survives. The permanent keepers of
 // lease.keeper_databases start with the server and stay.
 //
-// Invariants: an expired tenure is never renewed. The keeper never waits for a lock, and sleeps
-// without a snapshot, gate or row lock.
+// Invariants: an expired tenure is never renewed. The keeper never waits for a gate, a row lock or
+// the lock on dist_lock, and sleeps without a snapshot, gate or row lock.
 #ifndef LEASE_KEEPER_KEEPER_HPP
 #define LEASE_KEEPER_KEEPER_HPP
 

@@ -1,8 +1,8 @@
 // One round of the keeper. A first transaction scans the attached leases, and lists those to renew,
 // release or detach. Further transactions then recheck and update them in batches.
 //
-// Invariants: a round never waits for a lock, but leaves a locked lease or table to a later round.
-// A batch that fails is repeated row by row, so that one bad row cannot block the others.
+// Invariants: a round does not wait for a locked lease or table, but leaves it to a later round. A
+// batch that fails is repeated row by row, so that one bad row cannot block the others.
 #ifndef LEASE_KEEPER_ROUND_HPP
 #define LEASE_KEEPER_ROUND_HPP
 

@@ -26,6 +26,8 @@ std::optional<Usec> other_holders_expiry(LeaseTuple &lease, const Claim &claim, 
 
 // Refuses the lease during a recovery period, and otherwise makes the caller start over. Even the
 // owner in the row is refused, because the server may have lost its release and a later grant.
+// lease_renew() and lease_fence() need no such check, because an owner that has released calls
+// neither.
 Attempt check_recovery_period(LeaseTuple &lease) {
     unpin_tuple(lease); // the check can wait for a lock
     const std::optional<Usec> end = refresh_recovery_period(*lease.table);

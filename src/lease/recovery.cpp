@@ -45,7 +45,8 @@ Usec record_grace(const Table &table) {
 }
 
 // Returns the WAL writer's start time, which is when startup, crash recovery or promotion finished.
-// If the period began at the first grant instead, a crash at noon would skip the nightly job.
+// If the period began at the first attempt instead, that attempt would be refused even hours after
+// the crash, and its job skipped.
 Usec accepts_writes_since() {
     const int processes = pgstat_fetch_stat_numbackends();
     for (int i = 1; i <= processes; i++) {
@@ -121,7 +122,7 @@ void choose_commit_level(const Table &table, const Row *last, Usec ttl, Usec now
     const Usec grace = recovery_grace();
     if (ttl <= grace && OidIsValid(table.recovery_sequence) && is_state_cached() &&
         surely_expires_by(last, now + grace))
-        allow_asynchronous_commit();
+        mark_recoverable_write();
     else
         require_durable_commit();
 }

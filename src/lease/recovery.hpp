@@ -8,8 +8,10 @@
 // - dist_lock_grace (logged) has the length of the next period in microseconds, which is the
 //   largest lease.recovery_grace used so far.
 // - dist_lock_recovery (unlogged) detects a recovery, because PostgreSQL resets it after a crash,
-//   promotion or restore, but not after a clean restart. A negative value is the negated end of the
-//   period. A positive one is the time at which a backend found no period in force.
+//   a promotion or a start from a base backup, but not after a clean shutdown. Its value is
+//     unset      after a recovery that no backend has handled yet,
+//     negative   the negated end of the period, or
+//     positive   the time at which a backend found no period in force.
 //
 // Each backend reads them before its first grant, under the sequence_tag() lock, and caches the
 // result. The first one after a recovery advances the token sequence and stores the period's end.

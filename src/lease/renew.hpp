@@ -1,4 +1,5 @@
-// Renews leases. A renewal starts no tenure, so it takes no gate and does not wait for fences.
+// Renews leases. Renewing a current tenure takes no gate, so it does not wait for fences. A
+// rejected renewal can wait for them during a recovery period: see end_superseded_tenure().
 // Invariant: an expired tenure is never renewed.
 #ifndef LEASE_LEASE_RENEW_HPP
 #define LEASE_LEASE_RENEW_HPP

@@ -99,7 +99,7 @@ LOCKTAG attach_tag(Oid table) {
 }
 
 LOCKTAG session_tag(int pid, TimestampTz start) {
-    // Sessions with the same PID start minutes apart, so 32 bits are enough to tell them apart.
+    // Fold the start time into the remaining 32 bits. A collision for one PID is very unlikely.
     return tag_of((uint32)pid, (uint32)(start ^ (start >> 32)), lock_kind_session);
 }
 

@@ -1,6 +1,7 @@
 // Lets other backends check whether the session that attached a lease is still alive. The lease's
 // row identifies the session by PID and start time, which also form the tag of a lock.
-// Invariant: the session holds that lock, at session level, until it exits or runs DISCARD ALL.
+// Invariant: the session holds that lock, at session level, until it exits. DISCARD ALL and
+// pg_advisory_unlock_all() release it too, and so count as the end of the session.
 #ifndef LEASE_LOCKS_SESSION_LOCK_HPP
 #define LEASE_LOCKS_SESSION_LOCK_HPP
 

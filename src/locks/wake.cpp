@@ -44,8 +44,8 @@ void add_sleeper(PGPROC *process) {
     sleepers = sleeper;
 }
 
-// A cheap duplicate check. Comparing the last three entries is enough to keep the list short when a
-// transaction changes one lease many times.
+// A cheap duplicate check, which keeps the list short when a transaction changes one lease many
+// times. One change adds at most three tags: the queue's, the watchers' and the keeper's.
 bool was_just_added(const LOCKTAG &tag) {
     int compared = 0;
     for (const WakeUp *last = wake_ups; last != nullptr && compared < 3; last = last->next) {

@@ -61,7 +61,7 @@ bool is_autocommit_read_only_query(Oid fence) {
     if (!is_autocommit_statement() || portal == nullptr || portal->strategy != PORTAL_ONE_SELECT ||
         portal->tupDesc == nullptr)
         return false;
-    // A second column could call a built-in function that writes.
+    // The plan lists no built-in functions, so assume that a second column calls one that writes.
     return portal->tupDesc->natts == 1 &&
            !calls_other_functions((const PlannedStmt *)linitial(portal->stmts), fence);
 }

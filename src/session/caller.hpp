@@ -11,8 +11,8 @@ namespace lease {
 // the statement, unless this is the first statement of a pipeline, which looks the same.
 bool is_autocommit_statement();
 
-// Returns true if that statement is also a SELECT that cannot write. `fence` is the OID of
-// lease_fence().
+// Returns true if that statement is also a SELECT that seems to do nothing but fence. This is a
+// heuristic, used only for a warning. `fence` is the OID of lease_fence().
 bool is_autocommit_read_only_query(Oid fence);
 
 // These raise a permission error unless the current user may execute lease_try(), lease_renew(),

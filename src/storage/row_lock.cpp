@@ -85,7 +85,9 @@ RowStatus prepare_change(LeaseTuple &lease, ChangeKind change_kind) {
         return RowStatus::changed;
     }
 
-    begin_asynchronous_write(); // the caller ends it, if its write may be asynchronous
+    // Detect earlier writes before we emit WAL ourselves. Callers whose write may commit
+    // asynchronously call end_asynchronous_write() after it.
+    begin_asynchronous_write();
 
     // Prune here rather than during the lookup, so that a failing lease_try() writes nothing.
     server::prune_page_opt(table.heap, lease.buffer);

@@ -9,8 +9,9 @@
 namespace lease {
 
 // Updates a tuple for which prepare_change() returned `ready`, and unpins it. Returns false if
-// another transaction got there first. Errors: those of triggers, constraints and indexes that an
-// administrator has added; 27000 if a trigger or rule alters or suppresses the new row.
+// another transaction got there first. An administrator's CHECK and NOT NULL constraints are
+// enforced only if needs_sql_update(). Errors: those of added triggers, constraints and indexes;
+// 27000 if a trigger or rule alters or suppresses the new row.
 bool change_row(LeaseTuple &lease, const Row &next);
 
 // A row for insert_rows().

@@ -34,8 +34,8 @@ struct Parameters {
 // returns the number of rows processed. `writes` are the privileges that it needs besides SELECT.
 // The caller holds RowExclusiveLock.
 //
-// The text must schema-qualify every name. Each (sub)query that names the table must also use a
-// parameter, because the parameter hook is where we verify what the name resolved to.
+// The text must schema-qualify every name. Each query that names the table must use a parameter,
+// itself or in a subquery, because the parameter hook is where we verify what the name resolved to.
 //
 // Errors: those of the statement and of role_for_statement(); 42P01 if the schema was renamed
 // concurrently.

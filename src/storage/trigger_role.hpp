@@ -5,6 +5,10 @@
 // Invariant: while another role may create triggers on a table, no trigger that it could have
 // created runs as the table's owner. We cannot be more selective: the catalog does not record who
 // created a trigger, and one with a harmless function can have a harmful WHEN clause or arguments.
+//
+// This does not cover a role's foreign keys to our tables, or its triggers on other tables that an
+// administrator's trigger writes. Both can run that role's code as the owner, so SECURITY.md
+// forbids the grants that they need, and our error hint names them.
 #ifndef LEASE_STORAGE_TRIGGER_ROLE_HPP
 #define LEASE_STORAGE_TRIGGER_ROLE_HPP
 

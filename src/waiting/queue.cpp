@@ -72,18 +72,18 @@ void commit_keeping_queue_lock(const LOCKTAG &queue) {
 }
 
 // The loop of the queue's head. Calls `try_grant` until it succeeds, times out, or is blocked by
-// another lease. The last attempt comes after the deadline, and waits for a purge as lease_try()
-// does. Otherwise a purge could make every contender miss an available lease.
+// another lease. The last iteration starts after the deadline, and is repeated after waiting for a
+// purge, as in lease_try(). Otherwise a purge could make every contender miss an available lease.
 template <typename TryGrant>
 Attempt acquire_at_head(const WaitingCall &call, const Request &request, TryGrant try_grant) {
     const WaitLimit limit{call.deadline};
     const WaitLoop loop = begin_wait_loop();
     PurgeWait purge_wait;
     Attempt attempt;
-    for (bool timed_out = false; !timed_out;) {
+    for (bool is_last = false; !is_last;) {
         // Computed in each iteration, because a wait's error context names the last lease hashed.
         const LOCKTAG gate = gate_tag(request.name);
-        timed_out = deadline_passed(call.deadline);
+        is_last = deadline_passed(call.deadline);
         begin_iteration(loop);
         // Wait out an uncommitted grant, release or break, whose commit may not wake us if we
         // queued after it looked for waiters. Wait for the gate rather than the transaction,
@@ -101,13 +101,13 @@ Attempt acquire_at_head(const WaitingCall &call, const Request &request, TryGran
         if (has_xid_after_failed_write(call)) {
             commit_keeping_queue_lock(queue_tag(gate));
             set_client_timeout(request.ttl); // the commit has reset it
-            timed_out = false;               // retry, because we may have missed a wake-up
+            is_last = false;                 // retry, because we may have missed a wake-up
         } else if (attempt.outcome == Outcome::other_lease) {
             break;
-        } else if (!timed_out) {
+        } else if (!is_last) {
             wait_before_retry(attempt, gate, limit);
         } else if (attempt.outcome == Outcome::row_locked) {
-            timed_out = !wait_for_purge(attempt.lockers, purge_wait);
+            is_last = !wait_for_purge(attempt.lockers, purge_wait);
         }
     }
     end_wait_loop(loop);

@@ -38,7 +38,7 @@ const std::string foreign_functions_query = objects + R"(
     FROM trigger JOIN pg_proc ON pg_proc.oid = tgfoid
     WHERE NOT pg_has_role(proowner, relowner, 'USAGE') ORDER BY 1)";
 
-// This is the rule of src/storage/trust.cpp.
+// This is the rule of src/storage/trigger_role.cpp.
 const std::string untrusted_triggers_query = objects + R"(
     SELECT format('trigger %1$I on %2$s can make lease calls fail, because %3$s may have created it; '
                   'first drop unknown triggers and foreign keys, protect any audit table as SECURITY.md says, and then: '

@@ -37,7 +37,7 @@ bool is_polling_disabled() {
 
 extern "C" __attribute__((visibility("default"))) int epoll_wait(int set, epoll_event *events,
                                                                  int capacity, int timeout_ms) {
-    constexpr int shortest_poll_ms = 900; // just below longest_sleep in src/lease/wait_loop.cpp
+    constexpr int shortest_poll_ms = 900; // just below max_sleep in src/waiting/wait_loop.cpp
     if (timeout_ms < shortest_poll_ms || !is_polling_disabled())
         return epoll_pwait(set, events, capacity, timeout_ms, nullptr);
     // The server leaves the alarm of a cancelled timeout armed, which would end the sleep, too.
