@@ -80,9 +80,10 @@ void refresh_state_and_unlock(const Table &table) {
     const std::optional<std::int64_t> recovery = last_value(table.recovery_sequence);
     const Usec now = read_clock();
     const Usec end = period_end(recovery, grace, now);
-    // Advance the tokens after every start, because restoring a copy of a stopped server looks just
-    // like a clean restart.
-    if (!recovery || (*recovery >= 0 && *recovery < PgStartTime))
+    // Advance the tokens after a recovery, and also before the first grant after any other start,
+    // because restoring a copy of a stopped server looks just like a clean restart. The copy may
+    // date from a period, so the end of one (a negative value) counts too.
+    if (!recovery || (end <= now && *recovery < PgStartTime))
         advance_tokens(table);
     if (end > now) {
         if (!recovery)

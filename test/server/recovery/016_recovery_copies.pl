@@ -119,21 +119,28 @@ takes_over($backup, Lease::Session->connect($backup), $since, $lost, 'older back
 
 # A copy of a stopped server looks like a planned restart. So there is no recovery period until an administrator tells
 # the server. The tokens are advanced.
-$backup->stop;
-my $copy = $backup->basedir . '/copy';
-PostgreSQL::Test::RecursiveCopy::copypath($backup->data_dir, $copy);
-$backup->start;
-$lost = many(Lease::Session->connect($backup), '1 s');
-$backup->stop;
-system_or_bail('rm', '-rf', $backup->data_dir);
-system_or_bail('mv', $copy, $backup->data_dir);
-chmod 0700, $backup->data_dir;
-$backup->start;
-my $session = Lease::Session->connect($backup);
+sub lose_tokens_by_cold_copy
+{
+	$backup->stop;
+	my $copy = $backup->basedir . '/copy';
+	PostgreSQL::Test::RecursiveCopy::copypath($backup->data_dir, $copy);
+	$backup->start;
+	$backup->poll_query_until('postgres', 'SELECT lease_recovery_end() IS NULL') or die 'the period does not end';
+	$lost = many(Lease::Session->connect($backup), '1 s');
+	$backup->stop;
+	system_or_bail('rm', '-rf', $backup->data_dir);
+	system_or_bail('mv', $copy, $backup->data_dir);
+	chmod 0700, $backup->data_dir;
+	$backup->start;
+	return Lease::Session->connect($backup);
+}
+
+my $session = lose_tokens_by_cold_copy();
 cmp_ok(token_of($session, 'next', 'me', '1 s'), '>', $lost, 'copy of a stopped server: the next token is higher');
 $backup->safe_psql('postgres', $forgotten);
 is($session->must(q{SELECT lease_recovery_end() > now(), lease_try('lost', 'you', '1 s')}), 't|f', 'the documented statement begins a recovery period');
-$session->must(q{CALL lease_acquire('lost', 'you', '1 s')});
+$session = lose_tokens_by_cold_copy();
+cmp_ok(token_of($session, 'lost', 'you', '1 s'), '>', $lost, 'copy from a recovery period: the next token is higher');
 
 # A database that is made from another one has its recovery sequences. So it grants leases, and its next tokens are higher.
 $session->quit;
