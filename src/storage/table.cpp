@@ -134,8 +134,8 @@ Relation look_up_and_open(Oid schema, Oid function, LOCKMODE lock) {
     check_columns(heap);
     check_sequence(cached.token_sequence);
     check_recovery_sequences(cached.grace_sequence, cached.recovery_sequence);
-    cached.checked = true;
     cached.session_index = find_session_index(heap);
+    cached.checked = true;
     return heap;
 }
 

@@ -26,6 +26,12 @@ $admin->must('COMMIT');
 is($holder->got, 't', 'a renewal survives an invalidation');
 is($admin->query('DELETE FROM audit RETURNING name'), 'job 0', 'its trigger fires');
 
+my $cancelled = Lease::Session->connect($node);
+$admin->must('BEGIN; ALTER INDEX dist_lock_session SET TABLESPACE pg_default');
+is($cancelled->query(q{SET LOCAL lock_timeout = '1ms'; SELECT lease_token('job 0', 'me')}), '55P03', 'a first call times out while it looks for the index');
+$admin->must('ROLLBACK');
+is($cancelled->query(q{BEGIN; SELECT lease_attach('job 0', 'me'); ROLLBACK}), 't', 'the next call finds that index');
+
 sub renew_during_vacuum
 {
 	my ($setup) = @_;
