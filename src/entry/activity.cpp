@@ -67,7 +67,7 @@ bool duplicates_queue_entry(const ActivityList &activities, const Activity &acti
 
 ActivityList read_lock_table(Oid table) {
     const LockData *locks = GetLockStatusData();
-    ActivityList found = {0, (Activity *)palloc0(locks->nelements * sizeof(Activity) + 1), false};
+    ActivityList found = {0, (Activity *)palloc0(locks->nelements * sizeof(Activity)), false};
     for (int i = 0; i < locks->nelements; i++) {
         const LockInstanceData &lock = locks->locks[i];
         found.rows_may_be_locked |= may_lock_rows(lock, table);
