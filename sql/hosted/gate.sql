@@ -72,7 +72,9 @@ DECLARE
           FROM unnest(ARRAY['max_connections', 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders',
                             'max_prepared_transactions']) AS s);
 BEGIN
-    room := GREATEST(room, LEAST(room + room / 3, 10000)); -- the table can grow into spare memory
+    IF current_setting('server_version_num')::integer < 190000 THEN -- the table can grow into spare memory
+        room := GREATEST(room, LEAST(room + room / 3, 10000));
+    END IF;
     IF wanted > room THEN
         RAISE out_of_memory USING MESSAGE = format('too many leases for one call (maximum is %s)', room),
             DETAIL = 'Each lease that a transaction acquires or releases needs a lock until the transaction ends.',

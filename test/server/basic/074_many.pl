@@ -4,6 +4,7 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
+use Lease::Hosted;
 use Lease::Node;
 use Lease::Queue;
 use Test::More;
@@ -54,8 +55,11 @@ if ($look->must('SHOW server_version_num') >= 190_000)
 {
 	$node->append_conf('postgresql.conf', 'max_locks_per_transaction = 64');
 	$node->restart;
-	like(Lease::Session->connect($node)->send('SELECT lease_try_all(' . names(30_001, 40_000) . q{, 'me', '1 h')})->answer->{message},
-		qr/^too many leases/, 'a call that exceeds a lock table of fixed size is refused before it fills the table');
+	$node->safe_psql('postgres', 'CREATE DATABASE hosted');
+	Lease::Hosted::install($node, 'hosted');
+	like(Lease::Session->connect($node, database => $_)->send('SELECT lease_try_all(' . names(30_001, 40_000) . q{, 'me', '1 h')})->answer->{message},
+		qr/^too many leases/, "$_: a call that exceeds a lock table of fixed size is refused before it fills the table")
+	  for qw(postgres hosted);
 }
 
 Lease::Node::unhurt($node);
