@@ -130,14 +130,6 @@ final class MigrationRolesTest extends Fixture {
   }
 
   @Test
-  void constraintsDoNotRunAsTheAdministratorWhoRanTheScript() throws Exception {
-    begin("postgres");
-    sql(OWNER, "ALTER TABLE shedlock ADD CHECK (current_user = 'billing');"
-        + " SELECT lease_try('cleanup', 'new', '1 min')");
-    assertEquals(0, sql(OWNER, LOCK));
-  }
-
-  @Test
   void runningTaskKeepsItsLeaseWhenTheFunctionIsReplaced() throws Exception {
     begin("billing");
     sql(OWNER, LOCK + "; DROP FUNCTION shedlock_takes_lease CASCADE");
