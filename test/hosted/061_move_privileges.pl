@@ -20,6 +20,7 @@ CREATE DOMAIN checked AS int CHECK (VALUE > trap());
 CREATE TABLE work (n int) PARTITION BY LIST ((n + trap()));
 CREATE TABLE part PARTITION OF work FOR VALUES IN (1);
 CREATE TRIGGER fenced BEFORE INSERT ON work FOR EACH ROW WHEN ('{1}'::checked[] IS NOT NULL) EXECUTE FUNCTION lease_fenced('job');
+GRANT ALL ON FUNCTION lease_fenced TO pg_monitor;
 SQL
 my $function = <<'SQL';
 SELECT pg_get_functiondef(oid), proowner, obj_description(oid, 'pg_proc'),
@@ -33,9 +34,11 @@ for my $move ([qw(extension hosted)], [qw(hosted extension)])
 	my ($from, $to) = @$move;
 	my $admin = Lease::Session->connect($node, database => $from);
 	$admin->must('CREATE SCHEMA AUTHORIZATION guest; GRANT ALL ON dist_lock_note TO guest; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO tenant;
-		REVOKE ALL ON FUNCTION lease_fenced FROM PUBLIC; GRANT ALL ON FUNCTION lease_fenced TO guest');
+		REVOKE ALL ON FUNCTION lease_fenced FROM PUBLIC; GRANT ALL ON FUNCTION lease_fenced TO guest WITH GRANT OPTION;
+		ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO guest');
 	my $guest = Lease::Session->connect($node, database => $from, user => 'guest');
 	$guest->must($guests_objects);
+	$guest->must('ALTER TRIGGER fenced ON work DEPENDS ON EXTENSION lease') if $from eq 'extension';
 	my $token = $guest->must(q{CALL lease_acquire('job', 'a', '1 h')});
 	my $fenced_write = "INSERT INTO work SELECT 1 FROM lease_fence('job', $token) RETURNING n";
 	$guest->must($fenced_write);
@@ -47,7 +50,7 @@ for my $move ([qw(extension hosted)], [qw(hosted extension)])
 	is($guest->query($fenced_write), 1, "to $to: it writes with one");
 	is($node->safe_psql($from, $function), $installed_function{$to}, "to $to: the trigger function is as in a new installation");
 	my ($dump) = run_command([ 'pg_dump', '--schema-only', $node->connstr($from) ]);
-	like($dump, qr/lease_fenced\(\) $_;/, "to $to: a dump has its privileges ($_)") for 'FROM PUBLIC', 'TO guest';
+	like($dump, qr/lease_fenced\(\) $_;/, "to $to: a dump has its privileges ($_)") for 'FROM PUBLIC', 'TO guest WITH GRANT OPTION', 'TO pg_monitor';
 
 	is($admin->must(q{SELECT relname, grantee::regrole, privilege_type FROM pg_class, aclexplode(relacl)
 		WHERE relnamespace = 'public'::regnamespace AND grantee <> relowner AND privilege_type IN ('REFERENCES', 'TRIGGER')}),
