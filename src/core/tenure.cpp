@@ -35,7 +35,7 @@ ClaimStatus claim_status_at(const Row *row, const Claim &claim, Usec now) noexce
                    : ClaimStatus::not_held;
     if (*row->owner != claim.owner)
         return ClaimStatus::held_by_other;
-    // Checked before the token, because a caller without the role must not learn about tokens.
+    // Checked first, so that a caller without the role learns nothing about the current token.
     if (!claim.has_role)
         return ClaimStatus::other_role;
     return is_last_tenure_of(*row, claim) ? ClaimStatus::holder : ClaimStatus::other_tenure;

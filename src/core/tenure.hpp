@@ -38,7 +38,7 @@ struct Row {
     std::optional<Usec> renewed_at;
     std::optional<Usec> ttl;
     std::optional<std::int32_t> session_pid; // with session_start: the session it is attached to
-    std::optional<Usec> session_start;
+    std::optional<Usec> session_start;       // without an owner: see row_after_async_release()
     std::int64_t grants = 0;
     std::int64_t takeovers = 0;                 // grants that replaced an expired tenure
     std::optional<Usec> min_margin;             // least time left at any renewal of this tenure

@@ -1,5 +1,5 @@
 // Attaches a lease to this session, so that the keeper renews it. See keeper.hpp for the protocol.
-// Invariant: a lease is attached only while a keeper runs for its table.
+// Invariant: attaching succeeds only once a keeper runs for the table.
 #ifndef LEASE_KEEPER_ATTACH_HPP
 #define LEASE_KEEPER_ATTACH_HPP
 

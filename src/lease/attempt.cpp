@@ -20,7 +20,7 @@ Attempt dry_run_change(LeaseTuple &lease, ChangeKind change_kind, Outcome if_loc
 // queue comes last, so that `queued` means that nothing else is in the way.
 Attempt dry_run_new_tenure(LeaseTuple &lease, QueuePosition position) {
     const LOCKTAG gate = gate_tag(lease.name);
-    if (is_held_by_transaction(gate, gate_exclusive))
+    if (has_conflicting_holder(gate, gate_exclusive))
         return classify_gate_conflict(lease);
     const Attempt attempt =
         lease.row_or_null() != nullptr

@@ -1,6 +1,6 @@
 // Checks a caller's claim to hold a lease, and explains a rejection.
 // Invariant: before a row is changed for its holder, the claim is checked against a clock reading
-// taken after all waits, because the lease can expire during any of them.
+// taken after any waits for the table, the gate and the row, during which the lease can expire.
 #ifndef LEASE_LEASE_CLAIM_HPP
 #define LEASE_LEASE_CLAIM_HPP
 

@@ -88,9 +88,9 @@ LeaseTuple require_current_token(Table &table, std::string_view name, std::int64
     const Claim claim{row != nullptr && row->owner ? *row->owner : std::string_view(), token};
     const Usec now = read_clock();
     const ClaimStatus status = claim_status(lease, claim, now);
-    // Released client libraries detect a wrong role by "The lease was granted to", "whose
-    // privileges" or "privileges" in the detail. Keep that text, and keep those words out of the
-    // other details.
+    // Published versions of the client libraries detect a wrong role by "The lease was granted to",
+    // "whose privileges" or "privileges" in the detail. Keep that text, and keep those words out of
+    // the other details.
     if (status != ClaimStatus::holder)
         ereport(ERROR,
                 (errcode(sqlstate_lease),

@@ -11,7 +11,8 @@ namespace lease {
 struct BatchEntry {
     int index = 0; // in the argument arrays
     Request request = {};
-    // The result: 0 if the lease is unavailable, and nullopt if another transaction has locked it.
+    // The result: 0 if the lease is unavailable, and nullopt if another transaction has locked it
+    // or its new row could not be inserted.
     std::optional<std::int64_t> token = {};
 };
 

@@ -15,7 +15,7 @@ LockerKind kind_of(TransactionId xid) {
         return LockerKind::ended;
     // Check the lock first. A transaction leaves the ProcArray before it releases its locks, so the
     // opposite order could mistake a purge that has just ended for `other`.
-    const bool is_purge = is_held_by_transaction(purge_tag(xid), ShareLock);
+    const bool is_purge = has_conflicting_holder(purge_tag(xid), ShareLock);
     if (!TransactionIdIsInProgress(xid))
         return LockerKind::ended;
     return is_purge ? LockerKind::purge : LockerKind::other;

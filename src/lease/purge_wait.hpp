@@ -1,6 +1,6 @@
 // Lets lease_try() wait for a purge. It normally fails on a locked row, but a purge does not want
 // the lease, so every node would fail and a scheduled job would be skipped.
-// Invariant: one call waits for purges no longer than purge_wait_limit() in total.
+// Invariant: the waits that share a PurgeWait last no longer than purge_wait_limit() in total.
 #ifndef LEASE_LEASE_PURGE_WAIT_HPP
 #define LEASE_LEASE_PURGE_WAIT_HPP
 

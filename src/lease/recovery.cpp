@@ -81,8 +81,9 @@ void refresh_state_and_unlock(const Table &table) {
     const Usec now = read_clock();
     const Usec end = period_end(recovery, grace, now);
     // Advance the tokens after a recovery, and also before the first grant after any other start,
-    // because restoring a copy of a stopped server looks just like a clean restart. The copy may
-    // date from a period, so the end of one (a negative value) counts too.
+    // because restoring a copy of a stopped server looks just like a clean restart. A negative
+    // value is below PgStartTime too, so we advance again at the end of a recovery period, in case
+    // the copy was taken during it.
     if (!recovery || (end <= now && *recovery < PgStartTime))
         advance_tokens(table);
     if (end > now) {

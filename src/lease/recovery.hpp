@@ -45,7 +45,7 @@ void try_cache_recovery_state(const Table &table);
 // Declares to storage/durability.hpp whether a crash may lose this grant or renewal. `last` is the
 // row being replaced, or null. The loss is acceptable if both tenures would expire within the
 // recovery period: the new one, and the one that the crash would bring back. Otherwise the old
-// owner could continue after the period, with a smaller token than a lost one.
+// owner's next lease_try() could continue that tenure, with a smaller token than a lost one.
 void choose_commit_level(const Table &table, const Row *last, Usec ttl, Usec now);
 
 // Like refresh_recovery_period(), but changes nothing. Returns nullopt on a standby.

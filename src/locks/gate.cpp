@@ -152,9 +152,9 @@ bool try_lock(const LOCKTAG &tag, LOCKMODE mode) {
     with_transaction_owner([&] {
         result = LockAcquire(&tag, mode, false, true);
         // If we are upgrading our own fence and nobody else holds the gate, only waiters are in the
-        // way, so a blocking request is granted immediately.
+        // way, so a blocking request is granted immediately, unless another fence gets in first.
         if (server::nowait_fails_behind_waiters && result == LOCKACQUIRE_NOT_AVAIL &&
-            server::holds_lock(tag, gate_shared) && !is_held_by_transaction(tag, mode))
+            server::holds_lock(tag, gate_shared) && !has_conflicting_holder(tag, mode))
             result = LockAcquire(&tag, mode, false, false);
     });
     return result != LOCKACQUIRE_NOT_AVAIL;
@@ -171,7 +171,7 @@ void release_lock(const LOCKTAG &tag, LOCKMODE mode) {
     with_transaction_owner([&] { LockRelease(&tag, mode, false); });
 }
 
-bool is_held_by_transaction(const LOCKTAG &tag, LOCKMODE mode) {
+bool has_conflicting_holder(const LOCKTAG &tag, LOCKMODE mode) {
     int count = 0;
     VirtualTransactionId *holders = GetLockConflicts(&tag, mode, &count);
     pfree(holders);

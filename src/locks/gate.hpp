@@ -68,7 +68,7 @@ void release_lock(const LOCKTAG &tag, LOCKMODE mode);
 
 // Returns true if another backend holds a lock that conflicts with `mode`. Takes no lock, but
 // misses a holder that is between transactions, because GetLockConflicts() reports VXIDs.
-bool is_held_by_transaction(const LOCKTAG &tag, LOCKMODE mode);
+bool has_conflicting_holder(const LOCKTAG &tag, LOCKMODE mode);
 
 // Returns true if another backend holds the lock exclusively, even between transactions. Finds out
 // by briefly taking ShareLock.

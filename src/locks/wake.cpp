@@ -122,7 +122,7 @@ void wake_keeper_now(const LOCKTAG &tag) {
 }
 
 bool has_waiters(const LOCKTAG &gate) {
-    return is_held_by_transaction(queue_tag(gate), ExclusiveLock);
+    return has_conflicting_holder(queue_tag(gate), ExclusiveLock);
 }
 
 } // namespace lease

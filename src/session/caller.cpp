@@ -61,7 +61,7 @@ bool is_autocommit_read_only_query(Oid fence) {
     if (!is_autocommit_statement() || portal == nullptr || portal->strategy != PORTAL_ONE_SELECT ||
         portal->tupDesc == nullptr)
         return false;
-    // The plan lists no built-in functions, so assume that a second column calls one that writes.
+    // invalItems omits built-in functions, so a second column could write unnoticed.
     return portal->tupDesc->natts == 1 &&
            !calls_other_functions((const PlannedStmt *)linitial(portal->stmts), fence);
 }

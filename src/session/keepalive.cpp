@@ -43,9 +43,10 @@ tcp_info connection_state() {
     return info;
 }
 
-// Closes the connection if sent data has gone unacknowledged for the timeout. Linux sends no
-// keepalives in that state, and would retransmit for 15 minutes. TCP_USER_TIMEOUT is no
-// alternative, because it also disconnects a client that reads slowly. Runs in the SIGALRM handler.
+// Closes the connection if sent data has gone unacknowledged for the timeout, unless the user has
+// configured TCP timeouts. Linux sends no keepalives in that state, and would retransmit for 15
+// minutes. TCP_USER_TIMEOUT is no alternative, because it also disconnects a client that reads
+// slowly. Runs in the SIGALRM handler.
 void close_if_unacknowledged() {
     const tcp_info info = connection_state();
     if (tcp_keepalives_idle == 0 && tcp_user_timeout == 0 && info.tcpi_retransmits > 1 &&

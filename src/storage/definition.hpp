@@ -1,6 +1,6 @@
 // Verifies that dist_lock and its sequences are still defined as the scripts in sql/ created them.
-// Invariant: any difference that could break a guarantee of leases raises SQLSTATE 55000
-// (ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE).
+// Invariant: a difference that could break a guarantee of leases raises SQLSTATE 55000. If both
+// recovery sequences are missing, we assume the schema of 1.0, which has no recovery period.
 #ifndef LEASE_STORAGE_DEFINITION_HPP
 #define LEASE_STORAGE_DEFINITION_HPP
 

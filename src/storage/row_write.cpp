@@ -23,7 +23,7 @@ void insert_into_own_index(Table &table, Oid index_id, Column column, HeapTuple 
         return;
     const Relation index = index_open(index_id, RowExclusiveLock);
     index_insert(index, key, null, &new_tuple->t_self, table.heap, UNIQUE_CHECK_NO,
-                 column == col_name, BuildIndexInfo(index));
+                 /*indexUnchanged=*/column == col_name, BuildIndexInfo(index));
     index_close(index, RowExclusiveLock);
 }
 

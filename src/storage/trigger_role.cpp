@@ -59,8 +59,8 @@ StatementRole role_for_statement(Relation table, AclMode privileges) {
     Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
     const char *trigger = untrusted_trigger(table);
     const Oid owner = table->rd_rel->relowner;
-    // Exempt the owner from row security. SECURITY_RESTRICTED_OPERATION would break deferred
-    // triggers.
+    // Exempt the owner from row security. We do not also set SECURITY_RESTRICTED_OPERATION, because
+    // it would break deferred triggers.
     if (trigger == nullptr)
         return {owner, SECURITY_NOFORCE_RLS};
     const Oid caller = GetUserId();

@@ -17,8 +17,9 @@ void wait_for_gate(const LOCKTAG &gate, LOCKMODE mode, const WaitLimit &limit) {
 }
 
 // Waits for the fenced transactions of an expired tenure. Our lock request blocks new fences, which
-// are legitimate if a renewal that we could not see yet has extended the tenure. The wait is
-// therefore limited, but long enough for the deadlock detector to run.
+// are legitimate if a renewal that we could not see yet has extended the tenure. That is rare,
+// because we wait for a locked row before we get here, so max_fence_wait is only a backstop. It is
+// added to deadlock_timeout, so that the deadlock detector always gets to run.
 void wait_for_fences(const LOCKTAG &gate, const WaitLimit &limit) {
     const Usec until = read_clock() + (Usec)DeadlockTimeout * 1000 + max_fence_wait;
     wait_for_gate(gate, gate_exclusive,
@@ -88,7 +89,7 @@ Attempt acquire_at_head(const WaitingCall &call, const Request &request, TryGran
         // Wait out an uncommitted grant, release or break, whose commit may not wake us if we
         // queued after it looked for waiters. Wait for the gate rather than the transaction,
         // because ROLLBACK TO SAVEPOINT can release the gate earlier.
-        if (is_held_by_transaction(gate, gate_shared)) {
+        if (has_conflicting_holder(gate, gate_shared)) {
             wait_for_gate(gate, gate_shared, limit);
             continue;
         }
@@ -200,9 +201,10 @@ MultiAttempt acquire_all_in_queue(const WaitingCall &call, const MultiRequest &r
 // Chooses the queue for lease_acquire_all(), normally that of the lease that blocks it.
 //
 // When all the leases are available but have waiters, the heads of two queues yield to each other.
-// If each moved to the other's queue, they could swap forever, so all go to the first nonempty
-// queue in name order. Only after yielding twice in a row does a backend join the queue that it
-// yielded to.
+// If each moved to the other's queue, they could swap forever. All therefore go to the first
+// nonempty queue in name order, which their attempt outside the queues reports as `index`. If a
+// backend has to yield there again, the other queue's waiter has not followed, and returning once
+// more would only spin. The backend then joins that waiter's queue.
 struct QueueChoice {
     int blocking_index = 0; // the lease that blocked our last attempt as a head
     int queued_streak = 0;  // consecutive such attempts that ended with Outcome::queued

@@ -2,7 +2,7 @@
 //
 // Each lease has a heavyweight queue lock. The backend that holds it is the "head", and the others
 // wait for it, so the lock manager keeps them in arrival order and removes those that cancel or
-// exit. lease_try() fails while the lock is held, so it cannot jump the queue.
+// exit. lease_try() starts no tenure while it sees a head, so it cannot jump the queue.
 //
 // The head takes the gate after the queue lock, and alternates between attempts and waits:
 // - If the lease is held or cooling, it sleeps on its latch until the expiry, for at most a second.
@@ -25,9 +25,10 @@
 namespace lease {
 
 // Returns the token, or nullopt at the deadline. The call can overrun the deadline by up to
-// purge_wait_limit() for a purge, and by up to a second for an uncommitted hand-over to it. Set
+// purge_wait_limit() for a purge, a second for an uncommitted hand-over to it, and two seconds for
+// the check of its client. Waits for the table or a sequence obey only lock_timeout. Set
 // `own_row_locked` if the caller's first attempt had that outcome. Errors: 22008 if the expiry is
-// out of range; deadlock or cancel.
+// out of range; lock timeout, deadlock or cancel.
 std::optional<std::int64_t> acquire_lease(const WaitingCall &call, const Request &request,
                                           bool own_row_locked);
 
