@@ -97,6 +97,15 @@ private:
         return {};
     }
 
+    // The library must not commit it, because the application may mean to roll it back.
+    void warn_of_open_transaction() {
+        if (claim_.server && claim_.server->is_in_transaction)
+            components_.events.warn(claim_.log, "transaction",
+                                    "a new connection has an open transaction, so its leases and "
+                                    "runs are not committed, and jobs may run again: send COMMIT "
+                                    "in the function that sent BEGIN");
+    }
+
     Instant attempt_deadline() const { return now() + claim_.timeouts.attempt_timeout(); }
 
     Request new_request(Use use = Use::call) const {
@@ -139,6 +148,7 @@ private:
         if (response.is_ok()) {
             claim_.token = response.value;
             claim_.server = response.server;
+            warn_of_open_transaction();
         }
         may_be_held_ =
             response.is_ok() ? !response.value.empty() : was_in_doubt || response.is_in_doubt();

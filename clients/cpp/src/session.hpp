@@ -75,21 +75,17 @@ public:
         PQsetNoticeProcessor(
             connection_.get(), [](void *, const char *) {}, nullptr);
         const Duration timeout = std::max<Duration>(request.timeout, request.min_timeout);
-        const Instant until = std::min(request.until, now() + timeout);
-        // A transaction that the connect function has left open would keep every lease uncommitted.
-        if (PQtransactionStatus(connection_.get()) == PQTRANS_INTRANS) {
-            const Response committed = query_once("COMMIT", {}, until, request.interrupt);
-            if (!committed.is_ok())
-                return unsent(committed.message, committed.sqlstate);
-        }
-        const Response found = query(find_server, {}, until, request.interrupt);
+        const Response found =
+            query(find_server, {}, std::min(request.until, now() + timeout), request.interrupt);
         if (!found.is_ok())
             return unsent(found.message, found.sqlstate);
         if (found.cells.empty())
             return unsent("lease is not installed in this database: run CREATE EXTENSION lease, "
                           "or lease-hosted-plain.sql on managed PostgreSQL",
                           "42704");
-        server = std::make_shared<Server>(server_from(found.cells, PQuser(connection_.get())));
+        Server described = server_from(found.cells, PQuser(connection_.get()));
+        described.is_in_transaction = PQtransactionStatus(connection_.get()) == PQTRANS_INTRANS;
+        server = std::make_shared<Server>(std::move(described));
         // A pooler that shares server connections reports a made-up process ID to its clients.
         may_prepare_ = found.cells.at(3) == std::to_string(process());
         has_async_release_ = found.cells.at(4) == "t";

@@ -73,6 +73,7 @@ struct Server {
     bool has_nowait = false;  // These functions came with version 1.2.
     bool has_batches = false; // These functions came with version 1.3.
     bool has_periods = false;
+    bool is_in_transaction = false; // The connect function has left a transaction open.
 };
 
 inline Server server_from(const std::vector<std::string> &found, const std::string &user) {

@@ -101,14 +101,17 @@ BOOST_AUTO_TEST_CASE(a_loss_is_signalled_after_memory_has_run_out) {
     }
 }
 
-BOOST_AUTO_TEST_CASE(a_lease_is_committed_though_the_connect_function_leaves_a_transaction_open) {
+BOOST_AUTO_TEST_CASE(a_transaction_of_the_connect_function_is_reported_but_not_committed) {
+    Database().sql("CREATE TABLE fixtures ()");
+    std::string log;
     const Leases leases([] {
         PGconn *const connection = PQconnectdb("");
-        PQclear(PQexec(connection, "BEGIN; SET ROLE app"));
+        PQclear(PQexec(connection, "BEGIN; INSERT INTO fixtures DEFAULT VALUES"));
         return connection;
     });
     pg_lease::Options options;
-    options.once = "key";
-    leases.run("job", options, [](Lease &) { BOOST_CHECK_EQUAL(column("role", "job"), "app"); });
-    BOOST_CHECK_EQUAL(Database().sql("SELECT state FROM lease_runs"), "succeeded");
+    options.log = [&](const std::string &line) { log += line; };
+    BOOST_CHECK(leases.run("job", options, [](Lease &) {}));
+    BOOST_CHECK_EQUAL(Database().sql("SELECT count(*) FROM fixtures"), "0");
+    BOOST_CHECK(log.find("open transaction") != std::string::npos);
 }

@@ -31,6 +31,8 @@ var (
 		"run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL"}
 	errNoRuns = stateError{"0A000", "the options Once and OncePer need lease 1.2 or later in the database: " +
 		"run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql"}
+	errOpenTransaction = errors.New("a new connection has an open transaction, so its leases and runs are not committed, " +
+		"and jobs may run again: send COMMIT in the hook or function that sent BEGIN")
 )
 
 // A stateError is an error of the library that has a SQLSTATE, like those of the server.

@@ -95,6 +95,7 @@ func newLeases(source *source, settings []Setting) (*Leases, error) {
 		source.watcher = &roleWatcher{leases: l, source: source, seen: seen}
 	}
 	l.log = newLogger(config.log, &l.background)
+	source.log = l.log
 	l.events = newEvents(config.onEvent, l.log, &l.background)
 	l.components.Store(l.newComponents())
 	return l, nil

@@ -70,12 +70,9 @@ func (s *session) prepare(ctx context.Context, timeout time.Duration) error {
 }
 
 func (s *session) identify(ctx context.Context, timeout time.Duration) error {
-	// A transaction that a connector has left open would keep every lease uncommitted. On a borrowed connection, it may
-	// be the application's.
-	if !s.isBorrowed && s.txStatus() == txOpen {
-		if _, err := s.execute(ctx, timeout, statement{text: "COMMIT"}); err != nil {
-			return err
-		}
+	// No driver begins a transaction by itself, so this one is the application's, perhaps for a test to roll back.
+	if s.txStatus() == txOpen {
+		s.source.log.warnThrottled("transaction", errOpenTransaction)
 	}
 	response, err := s.execute(ctx, timeout, statement{text: findServer})
 	if err != nil {

@@ -110,27 +110,26 @@ func TestPoolWithAHookIsFollowedToItsNewRole(t *testing.T) {
 	}, "pgx/v5")
 }
 
-// A forgetfulConnector sets up each new connection in a transaction, which it leaves open.
-type forgetfulConnector struct{ stage *stage }
+// A rollbackConnector isolates a test by keeping each connection in a transaction that is never committed.
+type rollbackConnector struct{ stage *stage }
 
-func (c forgetfulConnector) Driver() driver.Driver { return c.stage.db.Driver() }
+func (c rollbackConnector) Driver() driver.Driver { return c.stage.db.Driver() }
 
-func (c forgetfulConnector) Connect(ctx context.Context) (driver.Conn, error) {
+func (c rollbackConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	conn, err := c.Driver().Open(c.stage.dsn)
 	if err == nil {
-		_, err = conn.(driver.ExecerContext).ExecContext(ctx, "BEGIN; SET ROLE app", nil)
+		_, err = conn.(driver.ExecerContext).ExecContext(ctx, "BEGIN; INSERT INTO fixtures DEFAULT VALUES", nil)
 	}
 	return conn, err
 }
 
-func TestLeaseIsCommittedThoughTheConnectorLeavesATransactionOpen(t *testing.T) {
+func TestTransactionOfAConnectorIsReportedButNotCommitted(t *testing.T) {
 	test(t, func(s *stage) {
-		s.use(lease.OpenConnector(forgetfulConnector{s}))
-		held := s.hold("job", time.Hour, lease.Once("key"))
-		s.equal(s.state("job"), "held")
-		s.equal(s.query("SELECT role::text FROM leases"), "app")
-		s.is(held.end(nil), nil)
-		s.equal(s.query("SELECT state FROM lease_runs"), "succeeded")
+		s.exec("CREATE TABLE fixtures ()")
+		s.use(lease.OpenConnector(rollbackConnector{s}, lease.Log(s.note)))
+		s.is(s.run("job"), nil)
+		s.equal(s.query("SELECT count(*) FROM fixtures"), "0")
+		s.awaitLog("open transaction")
 	}, allDrivers...)
 }
 
