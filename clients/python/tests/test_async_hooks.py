@@ -1,10 +1,9 @@
 """An AsyncConnectionPool whose connections reach the library with an open transaction."""
 
 import asyncio
-from contextlib import AsyncExitStack
 
 import pytest
-from psycopg import AsyncConnection, ProgrammingError
+from psycopg import AsyncConnection
 from psycopg_pool import AsyncConnectionPool
 
 from helpers import DSN, sql
@@ -13,6 +12,20 @@ from pg_lease import aio
 
 class Subclass(AsyncConnectionPool):
     """The library can only borrow from a subclass."""
+
+
+class SingleConnectionPool(AsyncConnectionPool):
+    """Lends the connection of a test, which rolls everything back at its end."""
+
+    def __init__(self, db: AsyncConnection) -> None:
+        super().__init__(DSN, open=False)
+        self.db = db
+
+    async def getconn(self, *_: object) -> AsyncConnection:
+        return self.db
+
+    async def putconn(self, _: AsyncConnection) -> None:
+        pass
 
 
 async def set_role(db: AsyncConnection) -> None:
@@ -47,17 +60,14 @@ def test_transaction_of_configure_is_committed() -> None:
     asyncio.run(assert_that_a_run_commits(AsyncConnectionPool(DSN, configure=set_role, open=False)))
 
 
-def test_transaction_block_of_the_application_is_not_committed() -> None:
-    async def begin(db: AsyncConnection) -> None:
-        await blocks.enter_async_context(db.transaction(force_rollback=True))
-        await db.execute("INSERT INTO written VALUES (1)")
-
+def test_transaction_block_is_reported_but_not_committed(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
-        pool = Subclass(DSN, min_size=1, check=begin, open=False)
-        async with pool, blocks, aio.Leases(pool) as leases:
-            with pytest.raises(ProgrammingError, match="commit"):
-                await leases.try_acquire("k")
+        async with await AsyncConnection.connect(DSN) as db, db.transaction(force_rollback=True):
+            await db.execute("INSERT INTO written VALUES (1)")
+            async with aio.Leases(SingleConnectionPool(db)) as leases, leases.acquire("k", wait=0):
+                pass
+            await db.execute("INSERT INTO written VALUES (2)")
 
-    blocks = AsyncExitStack()
     asyncio.run(main())
     assert sql("SELECT count(*) FROM written") == 0
+    assert "open transaction" in caplog.text

@@ -73,6 +73,12 @@ class Session:
             with suppress(Exception):
                 self._end(False)
             raise
+        if self._db.info.transaction_status:
+            process.log.warn(
+                "transaction",
+                "a connection has an open transaction, so its leases and runs are not committed, "
+                "and jobs may run again: do not lend it inside a transaction() block",
+            )
         self.is_borrowed = is_borrowed
         self.assumes_spare_slots = False  # It was opened while the policy did not prefer the pool.
         self.server = Server()
