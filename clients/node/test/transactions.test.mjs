@@ -152,9 +152,11 @@ test('a pipeline with nothing in flight can still commit after finish() has reje
   await runInterrupted(t, name, 'an abort', async (lease) => {
     await write(client, name);
     client.connection.stream.cork();
-    await lease.finish(client).finally(() => client.connection.stream.uncork());
+    await lease.finish(client).finally(() => {
+      client.connection.stream.uncork();
+      return client.query('COMMIT'); // After the job, the release could overtake the queued fence, and fail it.
+    });
   });
-  await client.query('COMMIT');
   assert.equal(await countWrites(name), '1');
 });
 
