@@ -85,7 +85,7 @@ void refresh_state_and_unlock(const Table &table) {
     // value is below PgStartTime too, so we advance again at the end of a recovery period, in case
     // the copy was taken during it.
     if (!recovery || (end <= now && *recovery < PgStartTime))
-        advance_tokens(table);
+        advance_tokens(table, /*after_recovery=*/!recovery);
     if (end > now) {
         if (!recovery)
             report_period(end);

@@ -12,10 +12,10 @@ namespace lease {
 // has_next_token() and, for a grant, holds the gate.
 std::int64_t generate_token(const Table &table, const Row *row);
 
-// Skips the tokens that a recovery may have lost, by advancing the sequence to at least the Unix
-// time in microseconds, where CREATE EXTENSION also starts it. The caller holds the sequence_tag()
-// lock.
-void advance_tokens(const Table &table);
+// Skips the tokens that the server may have lost, by advancing the sequence to the Unix time in
+// microseconds, where CREATE EXTENSION also starts it. After a recovery, it also advances a
+// sequence that is ahead of the clock. The caller holds the sequence_tag() lock.
+void advance_tokens(const Table &table, bool after_recovery);
 
 // Returns false if a manually set token is too close to the bigint maximum. Such a lease can be
 // neither granted nor purged.

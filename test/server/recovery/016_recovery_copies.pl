@@ -121,25 +121,34 @@ takes_over($backup, Lease::Session->connect($backup), $since, $lost, 'older back
 # the server. The tokens are advanced.
 sub lose_tokens_by_cold_copy
 {
-	$backup->stop;
-	my $copy = $backup->basedir . '/copy';
-	PostgreSQL::Test::RecursiveCopy::copypath($backup->data_dir, $copy);
-	$backup->start;
-	$backup->poll_query_until('postgres', 'SELECT lease_recovery_end() IS NULL') or die 'the period does not end';
-	$lost = many(Lease::Session->connect($backup), '1 s');
-	$backup->stop;
-	system_or_bail('rm', '-rf', $backup->data_dir);
-	system_or_bail('mv', $copy, $backup->data_dir);
-	chmod 0700, $backup->data_dir;
-	$backup->start;
-	return Lease::Session->connect($backup);
+	my ($node) = @_;
+	$node->stop;
+	my $copy = $node->basedir . '/copy';
+	PostgreSQL::Test::RecursiveCopy::copypath($node->data_dir, $copy);
+	$node->start;
+	$node->poll_query_until('postgres', 'SELECT lease_recovery_end() IS NULL') or die 'the period does not end';
+	$lost = many(Lease::Session->connect($node), '1 s');
+	$node->stop;
+	system_or_bail('rm', '-rf', $node->data_dir);
+	system_or_bail('mv', $copy, $node->data_dir);
+	chmod 0700, $node->data_dir;
+	$node->start;
+	return Lease::Session->connect($node);
 }
 
-my $session = lose_tokens_by_cold_copy();
+# If the sequence is ahead of the clock, only the administrator's statement skips the lost tokens.
+$off->start;
+$off->safe_psql('postgres', q{SELECT setval('dist_lock_token', 2 * last_value) FROM dist_lock_token});
+my $session = lose_tokens_by_cold_copy($off);
+$off->safe_psql('postgres', $forgotten);
+cmp_ok(token_of($session, 'ahead', 'me'), '>', $lost, 'copy with tokens ahead of the clock: the next token is higher');
+$off->stop;
+
+$session = lose_tokens_by_cold_copy($backup);
 cmp_ok(token_of($session, 'next', 'me', '1 s'), '>', $lost, 'copy of a stopped server: the next token is higher');
 $backup->safe_psql('postgres', $forgotten);
 is($session->must(q{SELECT lease_recovery_end() > now(), lease_try('lost', 'you', '1 s')}), 't|f', 'the documented statement begins a recovery period');
-$session = lose_tokens_by_cold_copy();
+$session = lose_tokens_by_cold_copy($backup);
 cmp_ok(token_of($session, 'lost', 'you', '1 s'), '>', $lost, 'copy from a recovery period: the next token is higher');
 
 # A database that is made from another one has its recovery sequences. So it grants leases, and its next tokens are higher.
