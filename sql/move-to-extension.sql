@@ -46,7 +46,20 @@ SELECT format('ALTER DATABASE %I SET lease.%s = ''%s s''', current_database(), n
 CREATE TEMP TABLE routine (oid) ON COMMIT DROP AS SELECT lease_internal.public_routines(:'schema')::oid;
 SELECT quote_ident(current_user) AS next_owner \gset
 \ir move/save.sql
+CREATE TEMP TABLE fence_trigger ON COMMIT DROP AS
+SELECT oid, pg_describe_object(tableoid, oid, 0) AS description FROM pg_trigger WHERE tgfoid IN (TABLE routine);
 \ir hosted/drop.sql
+
+-- Dropping lease_internal cascades to a trigger whose condition uses it, which would leave that table unfenced.
+DO $$
+DECLARE
+    dropped text := (SELECT min(description) FROM fence_trigger WHERE oid NOT IN (SELECT oid FROM pg_trigger));
+BEGIN
+    IF dropped IS NOT NULL THEN
+        RAISE dependent_objects_still_exist USING MESSAGE = dropped || ' depends on schema lease_internal',
+            HINT = 'Change its WHEN condition, and run the script again.';
+    END IF;
+END $$;
 
 CREATE EXTENSION lease SCHEMA :schema;
 SELECT setval(tableoid, GREATEST(last_value, :last_token)) FROM :schema.dist_lock_token \gset

@@ -29,6 +29,15 @@ SELECT pg_get_functiondef(oid), proowner, obj_description(oid, 'pg_proc'),
 SQL
 my %installed_function = map { $_ => $node->safe_psql($_, $function) } qw(extension hosted);
 
+for my $condition ('lease_internal.max_ttl() IS NULL', 'is_unlimited()', q{lease_token('job', 'a') IS NULL})
+{
+	$node->safe_psql('hosted', "CREATE TABLE guarded (); CREATE FUNCTION is_unlimited() RETURNS bool RETURN lease_internal.max_ttl() IS NULL;
+		CREATE TRIGGER fenced BEFORE INSERT ON guarded FOR EACH ROW WHEN ($condition) EXECUTE FUNCTION lease_fenced('job')");
+	like(Lease::Hosted::script($node, 'hosted', 'move-to-extension'), qr/trigger fenced on table public.guarded depends on.*status 3$/s,
+		"refuses to drop a fence trigger with the condition $condition");
+	$node->safe_psql('hosted', 'DROP TRIGGER fenced ON guarded; DROP TABLE guarded; DROP FUNCTION is_unlimited');
+}
+
 for my $move ([qw(extension hosted)], [qw(hosted extension)])
 {
 	my ($from, $to) = @$move;
