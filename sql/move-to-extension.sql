@@ -50,7 +50,7 @@ CREATE TEMP TABLE fence_trigger ON COMMIT DROP AS
 SELECT oid, pg_describe_object(tableoid, oid, 0) AS description FROM pg_trigger WHERE tgfoid IN (TABLE routine);
 \ir hosted/drop.sql
 
--- Dropping lease_internal cascades to a trigger whose condition uses it, which would leave that table unfenced.
+-- Dropping lease_internal cascades to any trigger whose condition uses that schema, and would leave its table unfenced.
 DO $$
 DECLARE
     dropped text := (SELECT min(description) FROM fence_trigger WHERE oid NOT IN (SELECT oid FROM pg_trigger));

@@ -59,10 +59,10 @@ Usec accepts_writes_since() {
 
 // Decodes dist_lock_recovery into the end of the period, or 0. The result is capped at `grace` from
 // now, in case the clock was set back.
-Usec period_end(const std::optional<std::int64_t> &recovery, Usec grace, Usec now) {
-    if (recovery && *recovery >= 0)
+Usec period_end(const std::optional<std::int64_t> &stored, Usec grace, Usec now) {
+    if (stored && *stored >= 0)
         return 0;
-    return Min(recovery ? -*recovery : accepts_writes_since() + grace, now + grace);
+    return Min(stored ? -*stored : accepts_writes_since() + grace, now + grace);
 }
 
 void report_period(Usec end) {
@@ -77,23 +77,23 @@ void report_period(Usec end) {
 // caller has taken the sequence_tag() lock exclusively.
 void refresh_state_and_unlock(const Table &table) {
     const Usec grace = record_grace(table);
-    const std::optional<std::int64_t> recovery = last_value(table.recovery_sequence);
+    const std::optional<std::int64_t> stored = last_value(table.recovery_sequence);
     const Usec now = read_clock();
-    const Usec end = period_end(recovery, grace, now);
+    const Usec end = period_end(stored, grace, now);
     // Advance the tokens after a recovery, and also before the first grant after any other start,
     // because restoring a copy of a stopped server looks just like a clean restart. A negative
     // value is below PgStartTime too, so we advance again at the end of a recovery period, in case
     // the copy was taken during it.
-    if (!recovery || (end <= now && *recovery < PgStartTime))
-        advance_tokens(table, /*after_recovery=*/!recovery);
+    if (!stored || (end <= now && *stored < PgStartTime))
+        advance_tokens(table, /*after_recovery=*/!stored);
     if (end > now) {
-        if (!recovery)
+        if (!stored)
             report_period(end);
-        if (recovery != -end)
+        if (stored != -end)
             set_last_value(table.recovery_sequence, -end);
-    } else if (!recovery || *recovery < PgStartTime) {
+    } else if (!stored || *stored < PgStartTime) {
         set_last_value(table.recovery_sequence, now);
-        if (recovery && *recovery < 0)
+        if (stored && *stored < 0)
             ereport(LOG_SERVER_ONLY, (errmsg("leases are granted again")));
     }
     cached = {table_generation(), end > now ? end : 0, grace};
