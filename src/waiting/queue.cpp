@@ -95,8 +95,7 @@ Attempt acquire_at_head(const WaitingCall &call, const Request &request, TryGran
         }
         attempt = try_grant();
         if (attempt.outcome == Outcome::granted) {
-            // Exiting aborts the grant, so a dead client does not block the lease for a whole TTL.
-            exit_unless_connected(client_is_reachable());
+            exit_if_client_is_gone();
             break;
         }
         if (has_xid_after_failed_write(call)) {
@@ -171,7 +170,7 @@ Attempt acquire_as_candidate(const WaitingCall &call, Request request) {
     wait_for_gate(gate_tag(request.name), gate_shared, {read_clock() + max_hand_over_wait});
     const Attempt last = open_and_grant(call, request, QueuePosition::none);
     if (last.outcome == Outcome::granted)
-        exit_unless_connected(client_is_reachable());
+        exit_if_client_is_gone();
     return last;
 }
 
@@ -249,7 +248,7 @@ bool acquire_leases(const WaitingCall &call, const MultiRequest &request, std::i
         begin_iteration(loop);
         const auto [attempt, index] = open_and_grant(call, request, /*queue_index=*/-1, tokens);
         if (attempt.outcome == Outcome::granted) {
-            exit_unless_connected(client_is_reachable());
+            exit_if_client_is_gone();
             held = true;
         } else if (has_xid_after_failed_write(call)) {
             SPI_commit();

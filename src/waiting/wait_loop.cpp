@@ -13,6 +13,19 @@ namespace {
 
 constexpr Usec max_sleep = 1000000;
 
+bool socket_is_open() {
+    return !can_detect_disconnect() || pq_check_connection();
+}
+
+// By default, PostgreSQL does not notice a disconnect while the backend sleeps.
+void exit_unless_connected(bool is_connected) {
+    if (!is_connected) {
+        ClientConnectionLost = true;
+        InterruptPending = true;
+    }
+    CHECK_FOR_INTERRUPTS();
+}
+
 } // namespace
 
 WaitLoop begin_wait_loop() {
@@ -31,16 +44,11 @@ void begin_iteration(const WaitLoop &loop) {
     MemoryContextReset(loop.per_iteration);
     MemoryContextSwitchTo(loop.per_iteration);
     ResetLatch(MyLatch);
-    exit_unless_connected(!can_detect_disconnect() || pq_check_connection());
+    exit_unless_connected(socket_is_open());
 }
 
-// By default, PostgreSQL does not notice a disconnect while the backend sleeps.
-void exit_unless_connected(bool is_connected) {
-    if (!is_connected) {
-        ClientConnectionLost = true;
-        InterruptPending = true;
-    }
-    CHECK_FOR_INTERRUPTS();
+void exit_if_client_is_gone() {
+    exit_unless_connected(socket_is_open() && client_is_reachable());
 }
 
 Usec next_poll_at(Usec instant, std::optional<Usec> deadline) {

@@ -82,6 +82,21 @@ like(slurp_file($node->logfile), qr/FATAL:  connection to client lost/, 'the log
 	nothing_left($look, 'after uncommitted changes');
 }
 
+# The client disconnects in the middle of an attempt, which a table lock holds up.
+for my $call (q{lease_acquire('stalled', 'ghost', '1 h')}, q{lease_acquire_all('{stalled}', 'ghost', '1 h')})
+{
+	my ($ghost, $busy) = map { Lease::Session->connect($node) } 1 .. 2;
+	$look->must(q{DELETE FROM dist_lock; SELECT lease_try('stalled', 'x', '1 h')});
+	$ghost->send("CALL $call");
+	queued($look, 1);
+	$busy->must('BEGIN; LOCK TABLE dist_lock');
+	ok(eventually($look, "SELECT wait_event = 'relation' FROM pg_stat_activity WHERE pid = $ghost->{pid}"), "$call: the attempt waits");
+	$ghost->vanish;
+	$busy->must(q{SELECT lease_release('stalled', 'x'); COMMIT});
+	ok(eventually($look, "SELECT count(*) = 0 FROM pg_stat_activity WHERE pid = $ghost->{pid}"), "$call: the backend exits");
+	is(owner('stalled'), '-', "$call: the lease stays available");
+}
+
 # Followers in a crash loop must not use up max_connections while the leader keeps the lease.
 {
 	$look->must(q{SELECT lease_try('leader', 'x', '1 h')});
