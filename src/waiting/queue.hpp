@@ -13,9 +13,9 @@
 // lease_acquire_all() queues only for the first lease that blocks it, because joining every queue
 // would block leases that are free.
 //
-// Invariants: within a queue, only the head tries to acquire the lease. Between its last wait and
-// the grant, it checks that its client is still connected. A backend is in one queue at a time, and
-// acquires none of its leases until it can have them all.
+// Invariants: within a queue, only the head tries to acquire the lease. It checks its client before
+// each attempt, and again after the grant. A backend is in one queue at a time, and acquires none
+// of its leases until it can have them all.
 #ifndef LEASE_WAITING_QUEUE_HPP
 #define LEASE_WAITING_QUEUE_HPP
 

@@ -13,11 +13,12 @@ namespace {
 
 constexpr Usec max_sleep = 1000000;
 
+// By default, PostgreSQL does not notice a disconnect while the backend sleeps. Returns true if we
+// cannot tell.
 bool socket_is_open() {
     return !can_detect_disconnect() || pq_check_connection();
 }
 
-// By default, PostgreSQL does not notice a disconnect while the backend sleeps.
 void exit_unless_connected(bool is_connected) {
     if (!is_connected) {
         ClientConnectionLost = true;

@@ -27,8 +27,8 @@ void end_wait_loop(const WaitLoop &loop);
 // Resets the per-iteration memory context and the latch, and exits if the client has disconnected.
 void begin_iteration(const WaitLoop &loop);
 
-// Terminates the backend if its client has disconnected or is unreachable. Call it after a grant,
-// which the exit then aborts, so that a dead client does not block the lease for a whole TTL.
+// Terminates the backend if its client has disconnected or is unreachable. Call it before a grant
+// commits, so that a dead client does not block the lease for a whole TTL.
 void exit_if_client_is_gone();
 
 inline bool deadline_passed(std::optional<Usec> deadline) {
