@@ -217,3 +217,31 @@ def test_an_attempt_that_was_sent_just_before_the_release_of_its_name_is_repeate
         return await leases.run("report", nothing)
 
     assert asyncio.run(with_overlap(concurrency, body))
+
+
+def test_the_check_for_spare_slots_makes_no_other_call_connect(monkeypatch):
+    def delay(send):
+        may_respond.wait(50)
+        return send()
+
+    def delay_batch(send):
+        is_sending.set()
+        return delay(send)
+
+    async def main():
+        async with aio.Leases(connect) as leases, leases.acquire("held", ttl=600):
+            running = asyncio.create_task(leases.run("report", nothing))
+            await asyncio.to_thread(is_sending.wait, 50)
+            queued = asyncio.create_task(leases.run("queued", nothing))
+            for _ in range(10):
+                assert await leases.run(["x", "y"], nothing)
+            may_respond.set()
+            assert await running and await queued
+
+    sql("ALTER ROLE overlapper CONNECTION LIMIT 50")
+    connect, is_sending, may_respond = Connect(), threading.Event(), threading.Event()
+    check = Session.has_spare_slots
+    monkeypatch.setattr(Session, "has_spare_slots", lambda *args: delay(partial(check, *args)))
+    intercept(monkeypatch, delay_batch)
+    asyncio.run(main())
+    assert connect.count == 3  # The renewer, the batches and the list of names need one each.
