@@ -3779,6 +3779,9 @@ PERFORM lease_internal.run_each(ARRAY(
     SELECT format('REVOKE %s ON %s FROM %s CASCADE', r.privilege, r.object, r.role)
       FROM lease_internal.rights() AS r JOIN lease_internal.public_objects() AS n USING (name)
      WHERE name LIKE 'dist_lock_%_run' AND r.kind = 'TABLE' AND r.privilege <> 'SELECT' AND strpos(n.privileges, r.privilege) = 0
+    UNION ALL -- A restore applies default privileges. With CREATE, a role could add an overload that runs as the owner.
+    SELECT format('REVOKE CREATE ON SCHEMA lease_internal FROM %s CASCADE', role)
+      FROM lease_internal.rights() WHERE privilege = 'CREATE'
     UNION ALL -- A role that could dump the internal tables must be able to dump the new one.
     SELECT format('GRANT SELECT ON %s TO %s', o.object, m.role)
       FROM lease_internal.rights() AS m, (VALUES ('lease_internal.timeline')) AS o (object)
@@ -3796,6 +3799,12 @@ PERFORM set_config('client_min_messages', settings ->> 'client_min_messages', tr
 IF old_objects = '{}' AND EXISTS (SELECT FROM lease_internal.web_roles()) THEN
     RAISE NOTICE 'only role "%" may use leases, because the server has roles of a web API', current_user USING
         HINT = 'To let an application role use leases, run CALL lease_internal.admit(''role'').';
+END IF;
+-- CASCADE spares the grants of a role that also inherits the grant option, and only that role can revoke them.
+IF EXISTS (SELECT FROM lease_internal.rights() WHERE privilege = 'CREATE') THEN
+    RAISE WARNING 'could not revoke CREATE on schema "lease_internal" from all roles' USING
+        DETAIL = 'A role with this privilege can run its own code as the owner of the schema.',
+        HINT = 'Revoke the privilege as the role that granted it.';
 END IF;
 PERFORM lease_internal.warn_of_web_roles();
 
