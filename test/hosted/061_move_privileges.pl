@@ -38,6 +38,21 @@ for my $condition ('lease_internal.max_ttl() IS NULL', 'is_unlimited()', q{lease
 	$node->safe_psql('hosted', 'DROP TRIGGER fenced ON guarded; DROP TABLE guarded; DROP FUNCTION is_unlimited');
 }
 
+$node->safe_psql('extension', 'CREATE ROLE team ROLE tenant; GRANT CREATE ON DATABASE extension TO team, guest');
+for my $role (qw(team tenant guest))
+{
+	$node->safe_psql('extension', "SET ROLE $role;" . <<'SQL');
+CREATE SCHEMA lease_internal;
+CREATE FUNCTION lease_internal.public_routines(regnamespace) RETURNS oid
+LANGUAGE plpgsql AS $$ BEGIN RESET ROLE; RAISE 'trap ran as %', current_user; END $$;
+CREATE FUNCTION lease_internal.public_relations(regnamespace) RETURNS oid RETURN 0;
+SQL
+	like(Lease::Hosted::script($node, 'extension', 'move-to-hosted'), qr/schema "lease_internal" already exists\nstatus 3$/,
+		"refuses a schema lease_internal that $role has created");
+	is($node->safe_psql('extension', $function), $installed_function{extension}, 'leaves the extension in place');
+	$node->safe_psql('extension', 'DROP SCHEMA lease_internal CASCADE');
+}
+
 for my $move ([qw(extension hosted)], [qw(hosted extension)])
 {
 	my ($from, $to) = @$move;
