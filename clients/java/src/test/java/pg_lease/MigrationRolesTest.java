@@ -21,7 +21,7 @@ import org.junit.jupiter.params.provider.ValueSource;
  * The script shedlock-begin.sql in a shared database. The role billing owns the table, and the role
  * app may execute all of its functions and create objects in its schema.
  */
-final class MigrationRolesTest extends Fixture {
+class MigrationRolesTest extends Fixture {
   private static final String PATH = "&currentSchema=billing,public";
   private static final String OWNER = url("jobs", "billing") + PATH;
   private static final String OTHER = url("jobs", "app") + PATH;
@@ -30,6 +30,8 @@ final class MigrationRolesTest extends Fixture {
   private static final String LOCK =
       "INSERT INTO shedlock VALUES ('cleanup', now() + '1 day', now(), 'old')";
   private static final String EXTEND = "UPDATE shedlock SET lock_until = lock_until + '1 min'";
+  private static final String SHORTEN =
+      "UPDATE shedlock SET lock_until = lock_until - interval '1 h'";
   private static final String CALL = " FOR EACH ROW EXECUTE FUNCTION shedlock_takes_lease();";
   private static final String TRAP =
       " LANGUAGE plpgsql AS $$ BEGIN RAISE 'code of app ran as %', current_user; END $$;";
@@ -135,6 +137,47 @@ final class MigrationRolesTest extends Fixture {
     sql(OWNER, LOCK + "; DROP FUNCTION shedlock_takes_lease CASCADE");
     begin("billing");
     assertEquals(1, sql(OWNER, EXTEND));
+  }
+
+  /** Migrates, and locks the task as the role app, whose privileges the table's owner lacks. */
+  private void lockAsApplication() throws Exception {
+    begin("billing");
+    sql(OWNER, "GRANT SELECT, INSERT, UPDATE ON shedlock TO app");
+    assertEquals(1, sql(OTHER, LOCK));
+  }
+
+  @ParameterizedTest
+  @ValueSource(ints = {0, 1, 2})
+  void applicationExtendsItsLock(int timesShortened) throws Exception {
+    lockAsApplication();
+    for (int i = 0; i < timesShortened; i++) {
+      assertEquals(1, sql(OTHER, SHORTEN));
+      assertEquals("cooling", state("cleanup"));
+    }
+    assertEquals(1, sql(OTHER, EXTEND));
+    assertEquals("held", state("cleanup"));
+    assertEquals(true, sql(OWNER,
+        "SELECT expiry >= lock_until FROM leases JOIN shedlock USING (name)"));
+  }
+
+  @Test
+  void applicationExtendsItsLockIfNotesAreHidden() throws Exception {
+    sql("REVOKE SELECT ON dist_lock_note FROM PUBLIC");
+    closing(() -> sql("GRANT SELECT ON dist_lock_note TO PUBLIC"));
+    lockAsApplication();
+    assertEquals(1, sql(OTHER, EXTEND));
+  }
+
+  @Test
+  void applicationCannotExtendTheLeaseOfAnotherNode() throws Exception {
+    lockAsApplication();
+    sql(OTHER, SHORTEN);
+    sql("SELECT lease_break('cleanup')");
+    assertEquals(true, sql(OTHER, "SELECT lease_try('cleanup', 'new', '1 h')"));
+    assertEquals(0, sql(OTHER, EXTEND));
+    sql(OTHER, SHORTEN + "; SELECT lease_release('cleanup', 'new', keep => '1 h')");
+    assertEquals(0, sql(OTHER, EXTEND));
+    assertEquals("cooling", state("cleanup"));
   }
 
   @Test

@@ -27,7 +27,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.jdbc.core.JdbcTemplate;
 
 /** A rolling deployment from the table shedlock, with the scripts in examples/. */
-final class MigrationTest extends Fixture {
+class MigrationTest extends Fixture {
   private static final String APP = url("jobs", "app");
 
   @BeforeEach
