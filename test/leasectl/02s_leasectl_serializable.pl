@@ -6,6 +6,7 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Ctl;
 use Lease::Node;
+use Lease::Session;
 use Test::More;
 
 my $node = Lease::Node::make('serializable');
@@ -63,18 +64,68 @@ for my $case (
 }
 is(sql('SELECT attempt, state FROM lease_runs'), '1|succeeded', 'a start that was rolled back uses no attempt');
 
+sub await_waiters
+{
+	my ($name, $count) = @_;
+	return $node->poll_query_until('postgres', "SELECT waiters = $count FROM leases WHERE name = '$name'") || die "no waiter for $name";
+}
+
+# Hands a lease over to a new run, and returns that run.
+sub hand_over
+{
+	my ($name, @options) = @_;
+	sql("SELECT lease_try('$name', 'old', '1 h')");
+	my $successor = Lease::Ctl::start($node, 'run', $name, @options, qw(--wait 1h --ttl 1h --note x psql -XAtc),
+		"SELECT note, grants FROM leases WHERE name = '$name' AND remaining > '30 min'");
+	await_waiters($name, 1);
+	sql("SELECT lease_hand_over('$name', 'old')");
+	return $successor;
+}
+
 # The failure also rolls back the acceptance of a hand-over, without which the lease lasts only 10 seconds.
-sql(q{SELECT lease_try('passed', 'old', '1 h')});
-fail_inserts('dist_lock_note', 1, 'IMMEDIATE');
-my $successor = Lease::Ctl::start($node, qw(run passed --wait 1h --ttl 1h --note x psql -XAtc), q{SELECT note FROM leases WHERE remaining > '30 min'});
-$node->poll_query_until('postgres', q{SELECT waiters = 1 FROM leases WHERE name = 'passed'});
-sql(q{SELECT lease_hand_over('passed', 'old')});
-is($successor->status, 0, 'a successor whose note fails runs its command');
-is($successor->out, "x\n", 'the successor has its note and the whole TTL');
+for my $case ([qw(IMMEDIATE passed)], [qw(IMMEDIATE passed_owned --owner me)], [qw(DEFERRED passed_committing --owner me)])
+{
+	my ($timing, @arguments) = @$case;
+	fail_inserts('dist_lock_note', 3, $timing);
+	my $successor = hand_over(@arguments);
+	is($successor->status, 0, "run @arguments: a successor whose note fails runs its command");
+	is($successor->out, "x|2\n", 'it has the tenure that was handed over, its note and the whole TTL');
+}
+
+# If tokens are ahead of the clock, the hosted script issues the token of a rolled-back grant again.
+subtest 'a run whose note fails does not adopt the tenure of another run with its owner' => sub {
+	sql(q{SELECT lease_try('shared', 'old', '1 h'); UPDATE dist_lock SET token = token + 1e12 WHERE name = 'shared'});
+	fail_inserts('dist_lock_note', 1, 'IMMEDIATE');
+	my $blocker = Lease::Session->connect($node);
+	my @run = qw(run shared --owner me --wait 1h --ttl 1h);
+	my $first = Lease::Ctl::start($node, @run, qw(--note x echo ran));
+	await_waiters('shared', 1);
+
+	# The first run is suspended in the middle of its note, so that it retries after the second has the lease.
+	$blocker->must('BEGIN; ALTER SEQUENCE writes RESTART');
+	sql(q{SELECT lease_release('shared', 'old')});
+	ok($node->poll_query_until('postgres', q{SELECT true FROM pg_locks WHERE relation = 'writes'::regclass AND NOT granted}), 'the note waits');
+	$first->signal('STOP');
+	$blocker->must('COMMIT');
+	my $second = Lease::Ctl::start($node, @run, Lease::Ctl::until_file($node->basedir . '/never'));
+	ok($second->prints(qr/on/), 'the second run gets the lease');
+	$first->signal('CONT');
+	Lease::Ctl::wait_for(sub { $first->out || sql(q{SELECT waiters FROM leases WHERE name = 'shared'}) });
+	is($first->out, '', 'the first run waits');
+	$second->signal('TERM');
+	is($second->status, 143, 'the second run keeps its lease until it is stopped');
+	is($first->status, 0, 'the first run follows');
+};
 
 fail_inserts('dist_lock_note', 1_000_000, 'IMMEDIATE');
 is_deeply([ Lease::Ctl::run($node, qw(run hopeless --note x echo ran)) ], [ 69, '', "leasectl: serialization_failure\n" ], 'run reports a failure that persists');
 is(sql(q{SELECT count(*) FROM leases WHERE name = 'hopeless' AND state = 'held'}), 0, 'that run leaves its lease available');
+
+my $hopeless = hand_over(qw(hopeless --owner me));
+ok(Lease::Ctl::wait_for(sub { $hopeless->err =~ /retrying/ }), 'a successor reports a failure that persists');
+$hopeless->signal('TERM');
+is($hopeless->status, 143, 'it can be interrupted');
+is(sql(q{SELECT state FROM leases WHERE name = 'hopeless'}), 'free', 'it releases the lease that it has renewed');
 
 Lease::Node::unhurt($node);
 $node->stop;

@@ -24,6 +24,7 @@ private:
     void wait_until_due();
     KeyState check_key();
     bool acquire_leases();
+    std::optional<Response> resume_tenure();
     Response request_grant();
     Response request_note();
     void wait_for_recovery();
