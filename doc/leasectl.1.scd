@@ -320,7 +320,7 @@ A second process, *lease-guard*, stops the job if *leasectl* hangs, is suspended
 
 ## Containers
 
-*leasectl* reaps orphaned processes, so *docker run* does not need *--init*. Without a */proc* for its own PID namespace, it stops only the command's own process group. Zombies then delay the release by about twice *--grace*.
+*leasectl* reaps orphaned processes, so *docker run* does not need *--init*. Without a */proc* for its own PID namespace, it stops only the command's own process group. In that case, or with *hidepid*, zombies that nobody reaps delay the release by about twice *--grace*.
 
 # PORTABILITY
 

@@ -48,7 +48,9 @@ public:
 
 private:
     void act(Usec now) noexcept {
-        if (orphaned_ && (!job_.has_processes() || now >= deadline_.kill_at + guard_exit_timeout))
+        // After a suspend, the timeout can have passed before the first KILL.
+        const bool gives_up = sent_kill_ && now >= deadline_.kill_at + guard_exit_timeout;
+        if (orphaned_ && (gives_up || !job_.has_processes()))
             _exit(0);
         if (!sent_term_ && now >= term_time()) {
             sent_term_ = true;

@@ -36,7 +36,8 @@ public:
     void poll_steps(Usec kill_at = never) noexcept { search(SuSessions::skip, kill_at); }
     // Notes the steps, and makes them part of the job, unless the command has exited by itself.
     void begin_stop(Usec kill_at = never) noexcept;
-    // Unless a stop has begun, the command has exited by itself, and its steps are left alone.
+    // Call this after reaping the command. Unless a stop has begun, the command has exited by
+    // itself, and its steps are left alone.
     void handle_exit() noexcept;
     bool is_stopping() const noexcept;
     bool is_being_killed() const noexcept;
@@ -53,6 +54,7 @@ public:
     bool has_command_group() noexcept; // zombies count
     bool has_processes() noexcept;     // zombies count
     // Zombies do not count if /proc shows them, because in some containers no process reaps them.
+    // Next to a zombie, this can still miss a process, so follow a false result with kill_all().
     bool has_live_processes() noexcept;
 
     // Returns true if the process or one of its ancestors is in the command's group or in a step.
