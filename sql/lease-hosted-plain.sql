@@ -367,11 +367,15 @@ COMMENT ON TABLE dist_lock_run IS 'One row for each run of a job. Read it throug
 
 -- Creates the tables, and upgrades those of an earlier version.
 -- Invariant: dist_lock and dist_lock_note are defined as in the extension, which has the reasons for their options.
+--
+-- The exception is that dist_lock has no CHECK constraints, which PostgreSQL would parse again for every write. The
+-- functions validate their arguments, but a manual write can store any name or owner. An installation from before
+-- version 1.9 keeps its constraints, because dropping them would lock the table.
 
 IF installed IS NULL THEN
     CREATE TABLE IF NOT EXISTS dist_lock (
-        name          text COLLATE "C" PRIMARY KEY CHECK (pg_catalog.octet_length(name) BETWEEN 1 AND 255),
-        owner         text COLLATE "C" CHECK (pg_catalog.octet_length(owner) BETWEEN 1 AND 255),
+        name          text COLLATE "C" PRIMARY KEY,
+        owner         text COLLATE "C",
         expiry        timestamptz,
         token         bigint NOT NULL,
         granted_to    text COLLATE "C",
@@ -1035,7 +1039,7 @@ BEGIN
                         lease.owner, ' with role "' || lease.granted_to || '"', lease.token);
 END $$;
 
--- The libraries call this after each acquisition. Invalid arguments match no row, so only a miss has to check them.
+-- The libraries call this after each acquisition. No call stores invalid arguments, so only a miss checks them.
 CREATE OR REPLACE FUNCTION lease_token(name text, owner text) RETURNS bigint
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 DECLARE
@@ -2726,10 +2730,11 @@ BEGIN
     deleted := purge_names(idle, names);
 END $$;
 
+-- Accepts invalid names, because lease_purge_prefix() passes on whatever it finds in dist_lock.
 CREATE OR REPLACE FUNCTION dist_lock_purge_leases(names text[], idle interval) RETURNS bigint
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 BEGIN
-    PERFORM checked_names(names), not_negative(required(idle, 'idle'), 'idle'),
+    PERFORM required(names, 'names'), not_negative(required(idle, 'idle'), 'idle'),
             require_execute('procedure', 'lease_purge_batches'), require_read_write('lease_purge_prefix');
     RETURN purge_names(idle, names);
 END $$;

@@ -30,6 +30,19 @@ SELECT format('ALTER VIEW %s OWNER TO %s', oid::regclass, relowner::regrole) FRO
  WHERE relkind = 'v' AND oid IN (SELECT lease_internal.public_relations(:'schema')) ORDER BY oid DESC \gexec
 LOCK TABLE lease_internal.lease_row;
 
+-- The extension's dist_lock has CHECK constraints that the hosted one lacks.
+DO $$
+DECLARE
+    invalid text := (SELECT min(name) FROM lease_internal.lease_row
+                      WHERE octet_length(name) NOT BETWEEN 1 AND 255 OR octet_length(owner) NOT BETWEEN 1 AND 255);
+BEGIN
+    IF invalid IS NOT NULL THEN
+        RAISE check_violation USING MESSAGE = format('lease "%s" has an invalid name or owner', invalid),
+            DETAIL = 'Names and owners must have 1 to 255 bytes.',
+            HINT = 'Correct or delete its row in "dist_lock", and run the script again.';
+    END IF;
+END $$;
+
 SELECT GREATEST((SELECT max(last_token) FROM lease_internal.gate), (SELECT max(token) FROM lease_internal.purged), 0)
        AS last_token \gset
 DO $$ BEGIN
