@@ -949,22 +949,6 @@ BEGIN
     END IF;
 END $$;
 
--- Raises 42501 unless the caller may execute this public routine. That keeps batch functions and the helpers of
--- procedures from bypassing a REVOKE. During maintenance the caller could be any role, so only PUBLIC's grants count.
-CREATE OR REPLACE FUNCTION lease_internal.require_execute(kind text, routine name) RETURNS void
-LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    role pg_catalog.name := CASE WHEN is_in_maintenance() THEN 'public' ELSE caller() END;
-BEGIN
-    PERFORM FROM pg_proc, home()
-      WHERE proname = routine AND pronamespace = home.schema
-     HAVING bool_and(has_schema_privilege(role, pronamespace, 'USAGE')
-                     AND (has_function_privilege(role, oid, 'EXECUTE') OR NOT has_listed_signature(oid)));
-    IF NOT FOUND THEN
-        RAISE insufficient_privilege USING MESSAGE = format('permission denied for %s %s', kind, routine);
-    END IF;
-END $$;
-
 -- Returns true if the claimant holds the lease at this instant, with this token unless it is NULL.
 CREATE OR REPLACE FUNCTION lease_internal.holds(lease lease_internal.lease_row, claimant text, token bigint,
                                                 instant timestamptz)
@@ -1052,6 +1036,49 @@ BEGIN
     END IF;
     RETURN token;
 END $$;
+
+-- Checks the caller's privilege on a public routine, so that batch functions and the helpers of procedures cannot
+-- bypass a REVOKE.
+-- Invariant: a session caches only OIDs, and tests the privileges on every call.
+--
+-- No function here may have a bound body (RETURN ..). Its dependencies would keep drop.sql, and pg_restore --clean of
+-- an older dump, from dropping the objects that it names.
+
+-- Returns the OIDs of a public routine and of its schema, or NULL if the routine is missing. It claims to be IMMUTABLE,
+-- so that the planner evaluates it for a constant name, and keeps the result in the plan.
+CREATE OR REPLACE FUNCTION lease_internal.find_routine(routine name) RETURNS oid[]
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN (SELECT ARRAY[oid, pronamespace] FROM pg_proc, home()
+             WHERE proname = routine AND pronamespace = home.schema AND has_listed_signature(oid));
+END $$;
+
+-- Returns true if the caller may execute the routine that find_routine() has found, and false or NULL otherwise. During
+-- maintenance the caller could be any role, so only PUBLIC's grants count.
+CREATE OR REPLACE FUNCTION lease_internal.may_execute(oids oid[]) RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT (has_function_privilege('public', oids[1], 'EXECUTE') AND has_schema_privilege('public', oids[2], 'USAGE'))
+        OR (has_function_privilege(lease_internal.caller(), oids[1], 'EXECUTE')
+            AND has_schema_privilege(lease_internal.caller(), oids[2], 'USAGE')
+            AND NOT lease_internal.is_in_maintenance())
+$$;
+
+-- Raises 42501 unless the caller may execute this public routine.
+CREATE OR REPLACE FUNCTION lease_internal.require_execute(kind text, routine name) RETURNS void
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF may_execute(find_routine(routine)) IS NOT TRUE THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for %s %s', kind, routine);
+    END IF;
+END $$;
+
+-- Does the same without a catalog query if `routine` is a constant, because the planner inlines this function. Before a
+-- refusal, require_execute() looks the routine up again, in case it was dropped and recreated since the plan was made.
+CREATE OR REPLACE FUNCTION lease_internal.require_execute_cached(kind text, routine name) RETURNS void
+LANGUAGE sql AS $$
+    SELECT CASE WHEN lease_internal.may_execute(lease_internal.find_routine(routine)) IS NOT TRUE
+                THEN lease_internal.require_execute(kind, routine) END
+$$;
 
 -- The queue is a table with one row for each waiting call, because a transaction-level lock would not outlast the
 -- call's commits, and a session-level lock is unsafe behind a pooler. A random ticket identifies the row, and the call
@@ -1259,7 +1286,7 @@ DECLARE
     place integer;
     answer boolean;
 BEGIN
-    PERFORM required(ttls, 'ttls'), required(tokens, 'tokens'), require_execute('function', 'lease_renew'),
+    PERFORM required(ttls, 'ttls'), required(tokens, 'tokens'), require_execute_cached('function', 'lease_renew'),
             require_read_write('lease_renew_each');
     IF cardinality(names) <> ANY (ARRAY[cardinality(owners), cardinality(ttls), cardinality(tokens)]) THEN
         RAISE invalid_parameter_value USING MESSAGE = 'names, owners, ttls and tokens must have the same length';
@@ -1667,7 +1694,7 @@ DECLARE
     tokens bigint[];
     obstacle pg_catalog.text COLLATE pg_catalog."C";
 BEGIN
-    PERFORM require_execute('function', 'lease_try'), require_read_write('lease_try_all');
+    PERFORM require_execute_cached('function', 'lease_try'), require_read_write('lease_try_all');
     LOOP
         SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, false, NULL);
         EXIT WHEN obstacle IS NULL OR prospect(obstacle, claimant, NULL) <> 'own';
@@ -1991,7 +2018,11 @@ BEGIN
     ELSIF cardinality(names) > current_setting('max_locks_per_transaction')::integer THEN
         PERFORM require_room_for_gates(cardinality(names));
     END IF;
-    PERFORM require_execute('function', single);
+    IF single = 'lease_try' THEN -- only a constant name is cached
+        PERFORM require_execute_cached('function', 'lease_try');
+    ELSE
+        PERFORM require_execute_cached('function', 'lease_release');
+    END IF;
     RETURN NOT has_fixed_snapshot();
 END $$;
 
@@ -2234,7 +2265,7 @@ BEGIN
     IF is_batch THEN
         results := release_batch(names, owners, array_fill(NULL::interval, ARRAY[cardinality(names)]));
     ELSE
-        PERFORM require_execute('function', 'lease_release');
+        PERFORM require_execute_cached('function', 'lease_release');
         FOR i IN 1 .. cardinality(names) LOOP
             results[i] := release_one(names[i], owners[i], NULL, tokens[i])::integer;
         END LOOP;
@@ -2504,9 +2535,11 @@ BEGIN
         duration := checked_ttl(ttl);
         PERFORM not_negative(wait, 'wait'), require_read_write(routine);
     END IF;
-    PERFORM require_execute('procedure', routine);
     IF is_joint THEN
-        PERFORM require_execute('function', 'lease_try');
+        PERFORM require_execute_cached('procedure', 'lease_acquire_all'),
+                require_execute_cached('function', 'lease_try');
+    ELSE
+        PERFORM require_execute_cached('procedure', 'lease_acquire');
     END IF;
     IF ticket IS NOT NULL THEN
         news := await_turn(ticket, claimant, LEAST(wait, '36500 days') - (clock_timestamp() - began));
@@ -2606,7 +2639,7 @@ DECLARE
     lease_name pg_catalog.text COLLATE pg_catalog."C" := checked_text(name, 'name');
     lease lease_internal.lease_row;
 BEGIN
-    PERFORM not_negative(wait, 'wait'), require_execute('procedure', 'lease_watch');
+    PERFORM not_negative(wait, 'wait'), require_execute_cached('procedure', 'lease_watch');
     IF pg_is_in_recovery() THEN
         RAISE read_only_sql_transaction USING MESSAGE = 'cannot execute lease_watch() during recovery';
     END IF;
@@ -2735,7 +2768,7 @@ CREATE OR REPLACE FUNCTION dist_lock_purge_leases(names text[], idle interval) R
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 BEGIN
     PERFORM required(names, 'names'), not_negative(required(idle, 'idle'), 'idle'),
-            require_execute('procedure', 'lease_purge_batches'), require_read_write('lease_purge_prefix');
+            require_execute_cached('procedure', 'lease_purge_batches'), require_read_write('lease_purge_prefix');
     RETURN purge_names(idle, names);
 END $$;
 
@@ -2751,7 +2784,7 @@ CREATE OR REPLACE FUNCTION lease_internal.purge_round(idle interval, commits boo
                                                       OUT deleted bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 BEGIN
-    PERFORM require_execute('procedure', 'lease_purge_batches'), not_negative(required(idle, 'idle'), 'idle'),
+    PERFORM require_execute_cached('procedure', 'lease_purge_batches'), not_negative(required(idle, 'idle'), 'idle'),
             require_read_write('lease_purge_batches');
     IF NOT commits THEN
         RAISE invalid_transaction_termination USING
