@@ -440,7 +440,7 @@ END IF;
 -- In version 1.1, the gate was a row lock, which would not conflict with today's advisory lock. Every call of that
 -- version reads lease_row first, so locking this view waits for all its fences and acquisitions. Calls that queue
 -- behind the lock resume in their old function, but call the new helpers, which must therefore keep their names,
--- arguments and results.
+-- arguments, results and languages.
 IF installed OPERATOR(pg_catalog.=) '{1,1}' THEN
     LOCK TABLE lease_internal.lease_row;
     DROP TABLE lease_internal.entrance;
@@ -1072,11 +1072,20 @@ BEGIN
     END IF;
 END $$;
 
--- Does the same without a catalog query if `routine` is a constant, because the planner inlines this function. Before a
--- refusal, require_execute() looks the routine up again, in case it was dropped and recreated since the plan was made.
+-- Brings the session's catalog caches up to date, so that a transaction sees a REVOKE that has committed since it
+-- began. PostgreSQL does that whenever it takes a new lock on a relation, and pg_indexes_size() on a view does nothing
+-- but take and release one. Returns true, so that it fits into an expression.
+CREATE OR REPLACE FUNCTION lease_internal.accept_invalidations() RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT pg_indexes_size('pg_catalog.pg_rules') = 0
+$$;
+
+-- Works like require_execute(), but is inlined, and so runs no catalog query if `routine` is a constant. Before a
+-- refusal, it looks the routine up again, in case it was dropped and recreated since the plan was made.
 CREATE OR REPLACE FUNCTION lease_internal.require_execute_cached(kind text, routine name) RETURNS void
 LANGUAGE sql AS $$
-    SELECT CASE WHEN lease_internal.may_execute(lease_internal.find_routine(routine)) IS NOT TRUE
+    SELECT CASE WHEN (lease_internal.accept_invalidations()
+                      AND lease_internal.may_execute(lease_internal.find_routine(routine))) IS NOT TRUE
                 THEN lease_internal.require_execute(kind, routine) END
 $$;
 
@@ -2273,9 +2282,9 @@ BEGIN
 
     -- Until the release took its locks, another session could still renew a lease or add a trigger.
     IF may_be_undone THEN
-        PERFORM set_config('synchronous_commit', 'off', true)
-           FROM pg_class, home()
-          WHERE relname = 'dist_lock' AND relnamespace = home.schema AND NOT relhastriggers AND NOT relhasrules
+        PERFORM set_config('synchronous_commit', 'off', true) FROM pg_class
+          WHERE relname = 'dist_lock' AND NOT relhastriggers AND NOT relhasrules
+            AND relnamespace = (find_routine('lease_release'))[2] -- the schema of home(), but cached in the plan
             AND NOT EXISTS (SELECT FROM lease_internal.lease_row
                              WHERE name = ANY (names COLLATE "C") AND renewed_at + ttl > latest_expiry);
     END IF;

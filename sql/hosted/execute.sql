@@ -33,10 +33,19 @@ BEGIN
     END IF;
 END $$;
 
--- Does the same without a catalog query if `routine` is a constant, because the planner inlines this function. Before a
--- refusal, require_execute() looks the routine up again, in case it was dropped and recreated since the plan was made.
+-- Brings the session's catalog caches up to date, so that a transaction sees a REVOKE that has committed since it
+-- began. PostgreSQL does that whenever it takes a new lock on a relation, and pg_indexes_size() on a view does nothing
+-- but take and release one. Returns true, so that it fits into an expression.
+CREATE OR REPLACE FUNCTION lease_internal.accept_invalidations() RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT pg_indexes_size('pg_catalog.pg_rules') = 0
+$$;
+
+-- Works like require_execute(), but is inlined, and so runs no catalog query if `routine` is a constant. Before a
+-- refusal, it looks the routine up again, in case it was dropped and recreated since the plan was made.
 CREATE OR REPLACE FUNCTION lease_internal.require_execute_cached(kind text, routine name) RETURNS void
 LANGUAGE sql AS $$
-    SELECT CASE WHEN lease_internal.may_execute(lease_internal.find_routine(routine)) IS NOT TRUE
+    SELECT CASE WHEN (lease_internal.accept_invalidations()
+                      AND lease_internal.may_execute(lease_internal.find_routine(routine))) IS NOT TRUE
                 THEN lease_internal.require_execute(kind, routine) END
 $$;
