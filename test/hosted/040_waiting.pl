@@ -69,6 +69,11 @@ ok(eventually($look, q{SELECT waiters = 1 FROM leases WHERE name = 'a'}), 'it ch
 $look->must(q{SELECT lease_release('a', 'a')});
 like($first->got, qr/^\{\d+,\d+\}$/, 'and gets both');
 
+$first->must('SET lock_timeout = 1000');
+$look->must('BEGIN; LOCK lease_internal.queue IN EXCLUSIVE MODE');
+like(acquire($first, $_, 'a', '1 h')->got, qr/^\d{16}$/, "an uncontended call for '$_' does not write to the queue") for qw(job new);
+$look->must('COMMIT');
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();
