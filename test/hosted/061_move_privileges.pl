@@ -49,6 +49,8 @@ CREATE FUNCTION lease_internal.public_relations(regnamespace) RETURNS oid RETURN
 SQL
 	like(Lease::Hosted::script($node, 'extension', 'move-to-hosted'), qr/schema "lease_internal" already exists\nstatus 3$/,
 		"refuses a schema lease_internal that $role has created");
+	like(Lease::Hosted::script($node, 'extension', 'remove-hosted'), qr/ERROR: +the database has the extension.*status 3$/s,
+		'the removal refuses it too');
 	is($node->safe_psql('extension', $function), $installed_function{extension}, 'leaves the extension in place');
 	$node->safe_psql('extension', 'DROP SCHEMA lease_internal CASCADE');
 }
