@@ -168,6 +168,17 @@ class MigrationRolesTest extends Fixture {
     assertEquals(1, sql(OTHER, EXTEND));
   }
 
+  @ParameterizedTest
+  @ValueSource(strings = {"lease_token", "lease_set_note"})
+  void ownerChangesItsLockWithoutPrivilegeOn(String function) throws Exception {
+    sql("REVOKE EXECUTE ON FUNCTION " + function + " FROM PUBLIC");
+    closing(() -> sql("GRANT EXECUTE ON FUNCTION " + function + " TO PUBLIC"));
+    begin("billing");
+    sql(OWNER, LOCK);
+    assertEquals(1, sql(OWNER, SHORTEN));
+    assertEquals(1, sql(OWNER, EXTEND));
+  }
+
   @Test
   void applicationCannotExtendTheLeaseOfAnotherNode() throws Exception {
     lockAsApplication();
