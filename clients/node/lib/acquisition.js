@@ -46,12 +46,14 @@ class Acquisition {
     try {
       for (;;) {
         const began = now();
+        let hasResponded = false;
         try {
           if (!isChecked && !(await this.#check(tenure, run))) return false;
           isChecked = true;
           if (timeouts.wait > 0) leaveQueue ??= await this.#waits.joinQueue(tenure, until);
           // The attempt is made even if the wait is over, so that an outage is not mistaken for a busy lease.
           let isGranted = await this.#attempt(tenure);
+          hasResponded = true;
           if (!isGranted && tenure.mayHold) await this.#releasePartialGrant(tenure);
           if (!isGranted && now() < until)
             isGranted = await this.#waits.wait(tenure, until, () => this.#attempt(tenure));
@@ -64,8 +66,8 @@ class Acquisition {
           const isFatal = isPermanent(error) || (isAuthError(error) && !this.#connections.hasConnected);
           if (isFatal || now() >= deadline) throw error;
           outage ??= new Outage(tenure.events);
-          // The server was reachable until just now, so this is a new outage.
-          if (!isRefusal(error) && !(error instanceof NoAnswer) && now() - began > BACKOFF_RESET_DELAY) outage.end();
+          const wasReachable = hasResponded || (!isRefusal(error) && !(error instanceof NoAnswer));
+          if (wasReachable && now() - began > BACKOFF_RESET_DELAY) outage.end(); // This is a new outage.
           await sleep(outage.retryAt('acquire', tenure.title, error, deadline), stop);
         }
       }

@@ -36,6 +36,7 @@ final class Acquisition {
   private long warnAt = began + Timeouts.DEADLOCK_WARNING_DELAY;
   private long inDoubtDeadline;
   private boolean hasMetDroppedRole;
+  private boolean hasResponded; // The server has responded to an attempt since the last error.
   private long cleanupTimeout = Timeouts.CLEANUP_TIMEOUT;
 
   /**
@@ -224,9 +225,11 @@ final class Acquisition {
             || !connections.source.hasConnected && Errors.isAuthError(error)) {
           throw Errors.forCaller(error);
         }
-        if (error instanceof InDoubt && now - started > Timeouts.BACKOFF_RESET_DELAY) {
-          backoff.reset(); // The server was reachable until now.
+        boolean wasReachable = hasResponded || error instanceof InDoubt;
+        if (wasReachable && now - started > Timeouts.BACKOFF_RESET_DELAY) {
+          backoff.reset(); // This is a new outage.
         }
+        hasResponded = false;
         await(() -> false, backoff.next("acquire " + tenure.title(), error, deadline));
       }
     }
@@ -374,6 +377,7 @@ final class Acquisition {
     if (response == null) {
       return false;
     }
+    hasResponded = true;
     boolean isGranted = response.value() != null;
     mayHold = mayHold || isGranted;
     long sent = response.sent();
