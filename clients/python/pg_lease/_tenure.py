@@ -24,6 +24,7 @@ from ._timeouts import Timing, interval
 
 Names = str | Iterable[str]
 
+_RELEASE_ADVICE = "it must still be released, or renewals may keep others from acquiring it"
 
 # The states are strings because the members of an Enum are slow to look up.
 State = Literal["acquiring", "held", "lost", "releasing", "ended"]
@@ -220,7 +221,7 @@ class Tenure:
             message = f"lost {self.title}: {self.loss_reason}"
             if not is_by_outage:
                 self.warn(message)
-            elif written := self.process.log.warn("lose", message):
+            elif written := self.process.log.warn("lose", f"{message}; {_RELEASE_ADVICE}"):
                 self.notifications.append(written)
             self.report("loss", self.renewed)
             self.lost.set()
