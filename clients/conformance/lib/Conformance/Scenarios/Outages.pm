@@ -62,6 +62,18 @@ sub cancel_on_frozen_network
 	return $s->relay->order('thaw');
 }
 
+# Starts an outage for one role, and waits until the library has met it. Returns a function that counts the refused connections.
+sub lock_out
+{
+	my ($s, $role) = @_;
+	my $refusals = sub { $s->logged('not permitted to log in') };
+	my $before = $refusals->();
+	$s->sql("ALTER ROLE $role NOLOGIN");
+	$s->terminate_sessions;
+	$s->wait_until(sub { $refusals->() > $before }, 'a connection is refused');
+	return $refusals;
+}
+
 my %scenarios = (
 	10 => [ 'the network freezes', 6, sub { work_on_silent_network($_[0], 'freeze') } ],
 	11 => [ 'the network is cut, and new connections are refused', 5, sub { work_on_silent_network($_[0], 'cut') } ],
@@ -298,6 +310,37 @@ my %scenarios = (
 		$s->expect_is($probe->outcome, 'busy', 'the outcome');
 		returned_soon_after_cancel($s, $probe->ended_at - $stopped, 'the call');
 	}, load => 0.25, libraries => 1.5 ],
+	114 => [ 'a polling waiter backs off during an outage, and starts over in the next one', 43, sub {
+		my ($s) = @_;
+		my $role = $s->role('standby');
+		my $jobs = $s->jobs(PGUSER => $role, PROBE_WAITS => 0);
+		$s->hold;
+		$jobs->run('job', wait => 600);
+		$s->wait_until(sub { $s->calls('lease_try\w*') > 1 }, 'it polls');
+
+		my $refusals = lock_out($s, $role);
+		my $began = time;
+		my $is_pausing = sub { my $before = $refusals->(); $s->pause(1.5); $refusals->() == $before };
+		$s->wait_until($is_pausing, 'the pauses grow to 1.5 s');
+		$s->sql("ALTER ROLE $role LOGIN");
+		$s->pause($began + 40 - time);    # By then, the first backoff would pause for 10 s.
+
+		lock_out($s, $role);
+		$s->pause(1);    # The outage has to outlast the immediate retries.
+		$s->release;
+		$s->sql("ALTER ROLE $role LOGIN");
+		my $ended = time;
+		$s->within(2, $jobs->latest(held => 'job') - $ended, 'it takes over');
+		$jobs->finish('job');
+	}, load => 0.1, libraries => 1.9 ],
+	115 => [ 'the log says that a lease that was lost in an outage must still be released', 4, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $probe = $s->working('blind', wait => 'forever');
+		$relay->order('cut');
+		my $advice = 'it must still be released, or renewals may keep others from acquiring it';
+		$s->wait_until(sub { $probe->messages =~ /lost lease "job": .+; $advice$/m }, 'the loss is logged with the advice');
+	}, load => 0.25, needs => 'renews_lost', libraries => 1.9 ],
 );
 
 sub scenarios { return %scenarios }
