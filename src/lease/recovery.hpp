@@ -8,10 +8,8 @@
 // - dist_lock_grace (logged) has the length of the next period in microseconds, which is the
 //   largest lease.recovery_grace used so far.
 // - dist_lock_recovery (unlogged) detects a recovery, because PostgreSQL resets it after a crash,
-//   a promotion or a start from a base backup, but not after a clean shutdown. Its value is
-//     unset      after a recovery that no backend has handled yet,
-//     negative   the negated end of the period, or
-//     positive   the time at which a backend found no period in force.
+//   a promotion or a start from a base backup, but not after a clean shutdown. It then stores
+//   the end of the period, and later that the period is over.
 //
 // Each backend reads them before its first grant, under the sequence_tag() lock, and caches the
 // result. The first one after a recovery advances the token sequence and stores the period's end.
