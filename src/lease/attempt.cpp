@@ -16,8 +16,8 @@ Attempt dry_run_change(LeaseTuple &lease, ChangeKind change_kind, Outcome if_loc
     return {if_locked, 0, lease.row.expiry.value_or(0), lockers};
 }
 
-// Makes the checks of steps 2 to 4 of grant_once(): the queue, the gate and the row lock. Here the
-// queue comes last, so that `queued` means that nothing else is in the way.
+// Makes the checks of steps 2, 3 and 5 of grant_once(): the queue, the gate and the row lock. Here
+// the queue comes last, so that `queued` means that nothing else is in the way.
 Attempt dry_run_new_tenure(LeaseTuple &lease, QueuePosition position) {
     const LOCKTAG gate = gate_tag(lease.name);
     if (has_conflicting_holder(gate, gate_exclusive))

@@ -51,16 +51,15 @@ void collect_idle(Table &table, Usec idle, BlockNumber &next, Batch &found) {
     table_endscan(scan);
 }
 
-// Locks the row if it is still idle and that needs no wait. Tracks the largest token in `newest`.
-bool lock_idle(Table &table, std::string_view name, Usec idle, Row &newest) {
+// Locks the row and returns its token, if it is still idle and that needs no wait.
+std::optional<std::int64_t> lock_if_idle(Table &table, std::string_view name, Usec idle) {
     LeaseTuple lease = find_tuple(table, name);
-    const bool locked = is_idle(lease.row_or_null(), idle) &&
-                        prepare_change(lease, ChangeKind::removal) == RowStatus::ready &&
-                        is_idle(&lease.row, idle) && has_next_token(lease.row);
-    if (locked)
-        newest.token = Max(newest.token, lease.row.token);
+    std::optional<std::int64_t> token;
+    if (is_idle(lease.row_or_null(), idle) && has_next_token(lease.row) &&
+        try_lock_row(lease, ChangeKind::removal) == RowStatus::ok)
+        token = lease.row.token;
     unpin_tuple(lease);
-    return locked;
+    return token;
 }
 
 std::int64_t delete_rows(Table &table, const Batch &locked) {
@@ -87,10 +86,12 @@ std::int64_t purge_names(Table &table, Usec idle, const Batch &found) {
         return 0;
     mark_as_purge();
     Batch locked = {};
-    Row newest;
+    std::int64_t largest_token = 0;
     for (int i = 0; i < found.count; i++)
-        if (lock_idle(table, text_view(found.names[i]), idle, newest))
+        if (const auto token = lock_if_idle(table, text_view(found.names[i]), idle)) {
             locked.names[locked.count++] = found.names[i];
+            largest_token = Max(largest_token, *token);
+        }
     if (locked.count == 0)
         return 0;
     // A crash must not bring back a deleted row, because the next grant may commit asynchronously
@@ -98,7 +99,7 @@ std::int64_t purge_names(Table &table, Usec idle, const Batch &found) {
     require_durable_commit();
     // A manually inserted token can be ahead of the sequence. Advance the sequence past it before
     // we delete the only record of it.
-    generate_token(table, &newest);
+    generate_token(table, /*minimum=*/largest_token + 1);
     return delete_rows(table, locked);
 }
 

@@ -1,5 +1,5 @@
 // Deletes the rows of unused leases. A purge takes row locks, but no gates.
-// Invariant: a row is deleted only if the lease is still available after we have locked the row.
+// Invariant: a purge locks and deletes exactly the row version in which it saw an available lease.
 #ifndef LEASE_LEASE_PURGE_HPP
 #define LEASE_LEASE_PURGE_HPP
 

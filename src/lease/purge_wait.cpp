@@ -37,9 +37,11 @@ void mark_as_purge() {
 
 // Polls instead of waiting in the lock manager, so that a deadlock with a purge in a longer
 // transaction ends at the time limit, without an error.
-bool wait_for_purge(const Lockers &lockers, PurgeWait &wait) {
+bool wait_for_purge(const Attempt &attempt, PurgeWait &wait) {
+    if (attempt.outcome != Outcome::row_locked)
+        return false;
     for (;;) {
-        const LockerKind kind = kind_of(lockers);
+        const LockerKind kind = kind_of(attempt.lockers);
         if (kind == LockerKind::other)
             return false;
         wait.saw_purge = true;

@@ -4,7 +4,7 @@
 #ifndef LEASE_LEASE_PURGE_WAIT_HPP
 #define LEASE_LEASE_PURGE_WAIT_HPP
 
-#include "storage/row_lock.hpp"
+#include "lease/attempt.hpp"
 
 namespace lease {
 
@@ -25,10 +25,10 @@ struct PurgeWait {
     bool saw_purge = false; // a row's locker was a purge, or had already ended
 };
 
-// Waits for the purges among a row's lockers, and returns true if the caller should retry. Returns
-// false if another kind of transaction has locked the row, or if the budget is used up. Errors:
-// query cancel.
-bool wait_for_purge(const Lockers &lockers, PurgeWait &wait);
+// Waits if the attempt failed because a purge has locked the row, and returns true if the caller
+// should retry. Returns false after any other outcome, or if the budget is used up. Errors: query
+// cancel.
+bool wait_for_purge(const Attempt &attempt, PurgeWait &wait);
 
 } // namespace lease
 

@@ -8,9 +8,9 @@
 
 namespace lease {
 
-// Returns a token above that of `row`, which is null for a new lease. The caller has checked
+// Returns a token of at least `minimum`, and all later tokens are larger. The caller has checked
 // has_next_token() and, for a grant, holds the gate.
-std::int64_t generate_token(const Table &table, const Row *row);
+std::int64_t generate_token(const Table &table, std::int64_t minimum);
 
 // Skips the tokens that the server may have lost, by advancing the sequence to the Unix time in
 // microseconds, where CREATE EXTENSION also starts it. After a recovery, it also advances a

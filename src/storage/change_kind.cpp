@@ -56,9 +56,10 @@ bool changes_column(ChangeKind change_kind, int column) {
 bool changes_key(Relation heap, ChangeKind change_kind) {
     Bitmapset *keys = RelationGetIndexAttrBitmap(heap, INDEX_ATTR_BITMAP_KEY);
     bool found = false;
-    for (int column = 0; column < column_count && !found; column++)
-        found = changes_column(change_kind, column) &&
-                bms_is_member(column + 1 - FirstLowInvalidHeapAttributeNumber, keys);
+    for (int key = -1; !found && (key = bms_next_member(keys, key)) >= 0;) {
+        const int column = key + FirstLowInvalidHeapAttributeNumber - 1;
+        found = column < column_count && changes_column(change_kind, column);
+    }
     bms_free(keys);
     return found;
 }
