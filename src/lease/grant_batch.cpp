@@ -46,7 +46,7 @@ void insert_pending(Table &table, PendingInserts &pending) {
         const NewRow &row = pending.rows[i];
         if (row.is_inserted) {
             pending.entries[i]->token = row.row.token;
-            finish_grant(row.name, row.row.token);
+            finish_grant(pending.entries[i]->request, row.row.token);
         } else {
             release_lock(gate_tag(row.name), gate_exclusive);
         }

@@ -32,8 +32,7 @@ extern double recovery_grace_seconds; // lease.recovery_grace
 bool recovery_is_known_over(const Table &table);
 
 // Returns the end of the period, or nullopt if grants are allowed. It advances the token sequence
-// before it first allows grants after a server start. It can wait, so call it before taking the
-// gate, and without a buffer pin.
+// before it first allows grants after a server start. It can wait, so call it without a buffer pin.
 std::optional<Usec> refresh_recovery_period(const Table &table);
 
 // Fills the cache if that needs no wait. Without it, choose_commit_level() makes every renewal

@@ -36,5 +36,15 @@ for my $case (
 	}
 }
 
+# A lease that expires during the wait was held until after the transaction began, which normally causes a warning.
+$look->must(q{SELECT lease_release_all('me'); SELECT lease_try('b', 'old', '1 h')});
+waiting($look, $caller, q{CALL lease_acquire_all('{a,b}', 'me', '1 h')});
+$other->must(q{SELECT pg_advisory_lock(1); UPDATE dist_lock SET expiry = clock_timestamp() WHERE name = 'b'});
+eventually($look, "SELECT wait_event = 'advisory' FROM pg_stat_activity WHERE pid = $caller->{pid}") or die 'no pause';
+$other->must('SELECT pg_current_xact_id()');
+$other->must('SELECT pg_advisory_unlock(1)');
+like($caller->got, qr/^\{\d+,\d+\}$/, 'the call gets a lease that expires during its wait');
+is_deeply($caller->answer->{notices}, [], 'there is no warning about its snapshot');
+
 Lease::Node::unhurt($node);
 done_testing();
