@@ -12,6 +12,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 need_sources('1.7');
+delete $ENV{HOSTED};
 my $top = $Lease::Hosted::top;
 my $node = Lease::Node::make('create_privilege');
 $node->safe_psql('postgres', 'CREATE ROLE tenant LOGIN; CREATE ROLE "Team A"; CREATE ROLE guest');
