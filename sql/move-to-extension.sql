@@ -1,9 +1,11 @@
 -- Replaces the hosted script by the extension, and keeps leases and tokens. Run it with psql -f, as a superuser.
 \ir move/begin.sql
 
--- Otherwise the move would let all roles break leases.
 DO $$ BEGIN
-    IF lease_internal.has_lost_rights() THEN
+    -- Next to the extension, another role may have planted lease_internal, so call nothing there.
+    IF EXISTS (SELECT FROM pg_extension WHERE extname = 'lease') THEN
+        RAISE duplicate_object USING MESSAGE = 'the database already has the extension "lease"';
+    ELSIF lease_internal.has_lost_rights() THEN -- The move would let all roles break leases.
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'the leases were restored without their privileges',
             HINT = 'Run lease-hosted-plain.sql again, and then this script.';
     END IF;

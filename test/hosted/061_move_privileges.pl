@@ -51,6 +51,8 @@ SQL
 		"refuses a schema lease_internal that $role has created");
 	like(Lease::Hosted::script($node, 'extension', 'remove-hosted'), qr/ERROR: +the database has the extension.*status 3$/s,
 		'the removal refuses it too');
+	like(Lease::Hosted::script($node, 'extension', 'move-to-extension'), qr/ERROR: +the database already has the extension.*status 3$/s,
+		'so does a move to the extension');
 	is($node->safe_psql('extension', $function), $installed_function{extension}, 'leaves the extension in place');
 	$node->safe_psql('extension', 'DROP SCHEMA lease_internal CASCADE');
 }
