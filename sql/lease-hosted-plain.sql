@@ -679,6 +679,8 @@ BEGIN
     RETURN CASE WHEN ends_at > clock_timestamp() THEN ends_at END;
 END $$;
 
+-- Returns false in a recovery period. A caller that may wait for lease_row must read it first, because a move locks it
+-- before `timeline`, and the opposite order would deadlock.
 CREATE OR REPLACE FUNCTION lease_internal.may_grant() RETURNS boolean
 LANGUAGE sql AS $$
     SELECT lease_internal.recovery_grace() = '0' OR lease_internal.recovery_end() IS NULL
@@ -1074,7 +1076,8 @@ END $$;
 
 -- Brings the session's catalog caches up to date, so that a transaction sees a REVOKE that has committed since it
 -- began. PostgreSQL does that whenever it takes a new lock on a relation, and pg_indexes_size() on a view does nothing
--- but take and release one. Returns true, so that it fits into an expression.
+-- but take and release one. Any view will do that the transaction is unlikely to have locked already. Returns true, so
+-- that it fits into an expression.
 CREATE OR REPLACE FUNCTION lease_internal.accept_invalidations() RETURNS boolean
 LANGUAGE sql AS $$
     SELECT pg_indexes_size('pg_catalog.pg_rules') = 0
@@ -1601,15 +1604,14 @@ DECLARE
     own pg_catalog.text[] COLLATE pg_catalog."C";
     token_of pg_catalog.jsonb := jsonb '{}';
 BEGIN
-    IF NOT may_grant() AND cardinality(wanted) > 0 THEN
-        obstacle := wanted[1];
-        RETURN;
-    END IF;
     -- Read all rows first, so that most failed calls write nothing. A held lease is reported in preference to one that
     -- only has a queue. Otherwise waiters for the same set of leases would chase each other from queue to queue.
     SELECT min(name) FILTER (WHERE only_new OR NOT holds(l, claimant, NULL, '-infinity')), array_agg(name)
       INTO obstacle, own FROM lease_internal.lease_row AS l WHERE name = ANY (wanted) AND expiry > clock_timestamp();
-    IF obstacle IS NOT NULL THEN
+    IF NOT may_grant() AND cardinality(wanted) > 0 THEN
+        obstacle := wanted[1];
+        RETURN;
+    ELSIF obstacle IS NOT NULL THEN
         RETURN;
     ELSIF own IS NOT NULL THEN
         wanted := ARRAY(SELECT unnest(wanted) EXCEPT SELECT unnest(own) ORDER BY 1);
@@ -2579,11 +2581,11 @@ BEGIN
     END IF;
 
     -- 3. Try the fast paths of grant.sql, then the general path, and then look for a hand-over.
-    IF has_turn AND NOT is_joint AND NOT has_fixed_snapshot() AND may_grant() THEN
+    IF has_turn AND NOT is_joint AND NOT has_fixed_snapshot() THEN
         SELECT l.owner IS NULL INTO is_released FROM lease_internal.lease_row AS l WHERE l.name = lease_names[1];
-        IF NOT FOUND THEN
+        IF NOT FOUND AND may_grant() THEN
             granted := grant_missing(lease_names[1], claimant, ttl);
-        ELSIF is_released THEN
+        ELSIF is_released AND may_grant() THEN
             granted := grant_released(lease_names[1], claimant, ttl, is_first);
         END IF;
     END IF;

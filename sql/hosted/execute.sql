@@ -35,7 +35,8 @@ END $$;
 
 -- Brings the session's catalog caches up to date, so that a transaction sees a REVOKE that has committed since it
 -- began. PostgreSQL does that whenever it takes a new lock on a relation, and pg_indexes_size() on a view does nothing
--- but take and release one. Returns true, so that it fits into an expression.
+-- but take and release one. Any view will do that the transaction is unlikely to have locked already. Returns true, so
+-- that it fits into an expression.
 CREATE OR REPLACE FUNCTION lease_internal.accept_invalidations() RETURNS boolean
 LANGUAGE sql AS $$
     SELECT pg_indexes_size('pg_catalog.pg_rules') = 0

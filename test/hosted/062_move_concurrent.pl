@@ -1,4 +1,5 @@
 # A move keeps the notes that commit while it runs, and adopts no schema lease_internal that appears meanwhile.
+# An acquisition that arrives during a move does not deadlock with it.
 use strict;
 use warnings;
 use FindBin;
@@ -42,6 +43,24 @@ for my $write (q{SELECT lease_set_note('job', 'a', 'new')}, q{UPDATE dist_lock_n
 		is(move_during('hosted', $form, $write), '', "to $form: the move succeeds");
 		is($node->safe_psql('hosted', 'SELECT note FROM leases'), 'new', "to $form: the note is kept");
 	}
+}
+
+my ($mover, $caller) = map { Lease::Session->connect($node, database => 'hosted') } 1, 2;
+$mover->must(q{CALL lease_internal.configure('recovery_grace', '10 s')});
+for my $call (
+	q{CALL lease_acquire('job', 'a', '1 h')},
+	q{CALL lease_acquire_all('{job}', 'a', '1 h')},
+	q{SELECT lease_try('job', 'a', '1 h')},
+	q{SELECT lease_try_all('{job}', 'a', '1 h')},
+	q{SELECT lease_try_any('{job}', 'a', '1 h')})
+{
+	$mover->must('BEGIN; LOCK TABLE lease_internal.lease_row');
+	$caller->send($call);
+	$mover->must($await_waiter);
+	is($mover->query('LOCK TABLE lease_internal.timeline, lease_internal.queue, lease_internal.gate NOWAIT'),
+		'', "$call waits without a lock that the move needs");
+	$mover->must('ROLLBACK');
+	is($caller->answer->{message}, '', 'the call succeeds if the move rolls back');
 }
 
 Lease::Node::unhurt($node);
