@@ -24,8 +24,9 @@ async def conflict(request: Request, error: NotAcquired) -> Response:
     return Response(status_code=HTTPStatus.CONFLICT)
 
 
+# This scope releases the lease before the response is sent, so that a loss fails the request.
 @app.post("/orders/{order}")
-def ship(lease: Annotated[aio.Lease, Depends(lock_order)]) -> int:
+def ship(lease: Annotated[aio.Lease, Depends(lock_order, scope="function")]) -> int:
     lease.check()  # a loss cannot cancel a plain function
     return lease.token
 
