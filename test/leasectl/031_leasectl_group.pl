@@ -65,13 +65,13 @@ is(inside("$hidepid; exec $unprivileged", <<'END'), "gone\n", 'the guard kills a
 job_is_gone
 END
 
-# The guard gives up on a job 10 seconds after the time for KILL.
-is(inside($reaping, <<'END'), "gone\n", 'a guard that was suspended during --grace still kills the job');
+# The guard gives up on a job 10 seconds after the time for KILL, which is at most a TTL after leasectl has died.
+is(inside($reaping, <<'END'), "gone\n", 'a guard that was suspended for longer than its timeout still kills the job');
 {
-	leasectl run late --grace 1 flock lock sh -c 'trap "touch terminated" TERM
-		ps -o pid= --ppid $LEASECTL_PID | grep -vw $PPID >guard; kill -KILL $LEASECTL_PID; while :; do sleep 1; done'
-	await test -e terminated
-	kill -STOP $(<guard); sleep 11; kill -CONT $(<guard)
+	leasectl run late --ttl 3 flock lock sh -c 'touch started; exec sleep 600' & run=$!
+	await test -e started; await pgrep -P $run -f lease-guard >guard
+	kill -STOP $(<guard); await grep -q stopped /proc/$(<guard)/status
+	kill -KILL $run; sleep 13; flock -n lock echo gone too early; kill -CONT $(<guard)
 } 2>/dev/null
 job_is_gone
 END
