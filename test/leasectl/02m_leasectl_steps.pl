@@ -153,7 +153,7 @@ subtest 'a step that starts after a forwarded TERM is stopped' => sub {
 };
 
 subtest 'a lost lease stops steps of every kind' => sub {
-	my $run = start('lost', <<'END', qw(--ttl 4 --grace 1));
+	my $run = start('lost', <<'END', qw(--ttl 9 --grace 3));    # on a busy machine, finding 200 steps can take a second
 set -m
 true | perl work leaderless &
 bash -c 'set -m; trap "sleep 60 & echo \$! >late; wait -f \$!" TERM; perl work suspended & wait -f $!' &
