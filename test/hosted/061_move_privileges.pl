@@ -51,6 +51,10 @@ SQL
 		"refuses a schema lease_internal that $role has created");
 	like(Lease::Hosted::script($node, 'extension', 'remove-hosted'), qr/ERROR: +the database has the extension.*status 3$/s,
 		'the removal refuses it too');
+	$node->safe_psql('postgres', "ALTER DATABASE extension SET role = $role");
+	like(Lease::Hosted::script($node, 'extension', 'remove-hosted'), qr/ERROR: +the database has the extension.*status 3$/s,
+		'even if a setting of the database starts the session as that role');
+	$node->safe_psql('postgres', 'ALTER DATABASE extension RESET role');
 	like(Lease::Hosted::script($node, 'extension', 'move-to-extension'), qr/ERROR: +the database already has the extension.*status 3$/s,
 		'so does a move to the extension');
 	is($node->safe_psql('extension', $function), $installed_function{extension}, 'leaves the extension in place');
