@@ -33,7 +33,7 @@ BEGIN
 -- Checks the server, finds an earlier installation, and chooses the schema for the names that users call. All other
 -- objects go into the schema lease_internal.
 -- Invariant: the script calls an existing installation's functions only as their owner. Those functions could still
--- RESET ROLE, so it refuses a superuser that is not the owner.
+-- RESET ROLE, so it refuses a superuser that is not the owner, unless the session has already switched to that role.
 
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL quote_all_identifiers = off; -- the search_path of lease_try identifies an installation
@@ -2049,8 +2049,8 @@ BEGIN
 END $$;
 
 -- The fast path for leases that are released or have no row, and have no queue. Returns their tokens, 0 for leases that
--- are cooling or held by another owner, and NULL for repeated names and all others. If it has to undo its work, the
--- whole array is NULL.
+-- are cooling or held by another owner, and NULL for repeated names and all others. The whole array is NULL in a
+-- recovery period, or if it has to undo its work.
 CREATE OR REPLACE FUNCTION lease_internal.grant_usual(names text[], owners text[], ttls interval[], OUT answers bigint[])
 LANGUAGE plpgsql SET lock_timeout = '10ms' SET plan_cache_mode = force_generic_plan SET jit = off
 SET enable_seqscan = off SET enable_bitmapscan = off AS $$
@@ -2071,6 +2071,9 @@ BEGIN
            LEFT JOIN LATERAL (SELECT name, owner, expiry FROM lease_internal.lease_row
                                WHERE name = names[i] OFFSET 0) AS l ON true
      WHERE is_plain_call(names[i], owners[i], ttls[i]) AND NOT EXISTS (SELECT FROM queue WHERE name = names[i] OFFSET 0);
+    IF NOT may_grant() THEN
+        RETURN;
+    END IF;
 
     -- The gates are taken in separate statements, so that the writes use a snapshot that was taken under the gates.
     IF released IS NOT NULL THEN
@@ -2159,9 +2162,7 @@ BEGIN
     names := names[:]; -- a slice begins at index 1
     owners := owners[:];
     ttls := ttls[:];
-    IF may_grant() THEN
-        answers := COALESCE(grant_usual(names COLLATE "C", owners COLLATE "C", ttls), answers);
-    END IF;
+    answers := COALESCE(grant_usual(names COLLATE "C", owners COLLATE "C", ttls), answers);
     FOREACH i IN ARRAY array_positions(answers, NULL) LOOP
         answers[i] := try_unless_locked(names[i] COLLATE "C", owners[i] COLLATE "C", ttls[i]);
     END LOOP;

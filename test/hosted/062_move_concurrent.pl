@@ -63,6 +63,12 @@ for my $call (
 	is($caller->answer->{message}, '', 'the call succeeds if the move rolls back');
 }
 
+$mover->must('BEGIN; LOCK TABLE lease_internal.lease_row');
+is($caller->query(q{BEGIN; SELECT lease_try_each('{job}', '{a}', '{1 h}')}), '{NULL}', 'a batch does not wait for the move');
+is($mover->query('LOCK TABLE lease_internal.timeline, lease_internal.queue, lease_internal.gate NOWAIT'),
+	'', 'it keeps no lock that the move needs');
+$_->must('ROLLBACK') for $mover, $caller;
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();
