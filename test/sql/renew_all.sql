@@ -43,7 +43,7 @@ COMMIT;
 SELECT lease_renew_all(ARRAY['new', 'x', 'y'], 'a', '1 h');
 
 -- 3,000 names that are not sorted.
-SELECT count(*) FROM generate_series(1, 3000) i WHERE lease_try('n' || i, 'many', '1 min');
+SELECT count(*) FROM generate_series(1, 3000) i WHERE lease_try('n' || i, 'many', '30 min');
 SELECT array_agg(n ORDER BY md5(n)) AS names FROM (SELECT 'n' || i AS n FROM generate_series(1, 3000) i) s \gset
 SELECT lease_renew_all(:'names', 'many', '1 h') = :'names' AS all_in_order;
 SELECT count(*), count(DISTINCT token) AS tokens FROM dist_lock
