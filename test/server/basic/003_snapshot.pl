@@ -93,6 +93,21 @@ never_missing('page full, old snapshot held');
 # An index on a column that each renewal changes prevents all HOT updates.
 $node->safe_psql('postgres', 'CREATE INDEX ON dist_lock (renewed_at)');
 never_missing('every update non-HOT, old snapshot held');
+
+# Each index scan reads all dead versions, so a session needs one only when the row has moved to another page.
+my @renewers = map { Lease::Session->connect($node) } 1, 2;
+my $scans = q{SELECT idx_scan FROM pg_stat_xact_user_tables WHERE relname = 'dist_lock'};
+my $index_scans = 0;
+for my $session ((@renewers) x 200)
+{
+	$session->must('BEGIN');
+	$index_scans -= $session->must($scans);
+	$session->must(q{SELECT 1/lease_renew('k', 'a', '1 hour')::int});
+	$index_scans += $session->must($scans);
+	$session->must('COMMIT');
+}
+cmp_ok($index_scans, '<', 100, "of 400 renewals by two sessions in turn, most follow the other's non-HOT update without the index");
+$_->quit for @renewers;
 $holder->query_safe('COMMIT');
 $holder->quit;
 never_missing('every update non-HOT, versions pruned');
