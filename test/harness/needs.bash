@@ -71,7 +71,7 @@ missing() {
         test-package) programs buildah ;;
         test-faults) programs patch && SUITES='server chaos' missing_for_suites ;;
         lint) programs patch clang-format clang-tidy cppcheck shellcheck perlcritic:libperl-critic-perl objdump:binutils rubocop phpcs:php-codesniffer ;;
-        test-memory) programs valgrind bzip2 bison flex ;;
+        test-memory) programs valgrind bzip2 bison flex && SUITES=server missing_for_suites ;;
         coverage) programs gcovr ;;
         bench | bench-instructions) programs valgrind pgrep:procps ;;
         bench-clients) programs redis-server ;;
