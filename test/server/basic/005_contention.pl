@@ -98,9 +98,7 @@ $_->quit for $first, $second;
 # A race. Each holder records from when until when it held the lease: until just before its release or, in one
 # of three cases, until the expiry.
 sql(q{CREATE TABLE tenure (token bigint PRIMARY KEY, client int, begun timestamptz, over timestamptz)});
-Lease::Node::pgbench_ok($node, '-T 4 -c 16 -j 2',
-	'sixteen clients race for one name',
-	q{\set dies random(1, 3)
+my $race = q{\set dies random(1, 3)
 \set ttl 10000
 \if :dies = 1
 \set ttl random(2, 8)
@@ -120,7 +118,12 @@ UPDATE tenure SET over = clock_timestamp() WHERE token = lease_token('r', 'c' ||
 SELECT 1/lease_release('r', 'c' || :client_id)::int;
 COMMIT;
 \endif
-});
+};
+for (1 .. 15)    # A busy machine needs more than one round.
+{
+	Lease::Node::pgbench_ok($node, '-T 4 -c 16 -j 2', 'sixteen clients race for one name', $race);
+	last if sql('SELECT count(*) FROM tenure') > 100;
+}
 my ($tenures, $clients, $clashes, $unordered) = split /\|/,
   sql(q{
 	SELECT count(*), count(DISTINCT client),
