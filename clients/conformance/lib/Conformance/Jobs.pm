@@ -132,7 +132,8 @@ sub close_leases
 sub logs_once
 {
 	my ($self, $text) = @_;
-	my $pattern = join '[\d:]+', map { quotemeta } split /(?<=days )[\d:]+/, $text;    # a duration grows between two calls
+	# A duration grows between two calls. In its first second, "3 days" has no time.
+	my $pattern = join '(?: [\d:]+)?', map { quotemeta } split /(?<=days) [\d:]+/, $text;
 	my $count = sub { scalar(() = $self->messages =~ /$pattern/g) };
 	$self->{stage}->expect($text ne '', 'the server has a message');
 	$self->{stage}->wait_until($count, "the library logs: $text");
