@@ -20,6 +20,7 @@ use Test::More;
 use Time::HiRes qw(sleep);
 
 my $capacity = 10;    # for the loads of the scenarios that run at once
+my $cores = qx(nproc);
 my $top = "$FindBin::Bin/../..";
 my $limit = 300 + 60 * ($ENV{MINUTES} // 0);    # seconds for a scenario
 my %scenarios = Conformance::Scenarios::all();
@@ -99,6 +100,18 @@ sub play
 	POSIX::_exit($fine ? 0 : 1);
 }
 
+# Probes that start all at once, on a machine that is already busy, miss the time limit of their first connection.
+sub pause_after_start
+{
+	for (1 .. 10)
+	{
+		sleep 0.2;
+		my ($runnable) = slurp_file('/proc/loadavg') =~ m{(\d+)/};
+		last if $runnable <= 4 * $cores;
+	}
+	return;
+}
+
 my (%playing, %least);
 while (@waiting || %playing)
 {
@@ -111,7 +124,7 @@ while (@waiting || %playing)
 		my $pid = fork // die $!;
 		play($job) if !$pid;
 		$playing{$pid} = $job;
-		sleep 0.2;    # so that probes do not start all at once
+		pause_after_start();
 		next;
 	}
 	my $job = delete $playing{ waitpid -1, 0 } or next;
