@@ -87,6 +87,7 @@ ok 'again, it does nothing' does_nothing "${other[@]}"
 ok 'make -f install DESTDIR=' make "${other[@]}" install DESTDIR="$dir/dest-f"
 cd "$dir/vpath" || exit
 ln -s "$dir/clean/Makefile" .
+export CXXFLAGS=-O2 # leasectl compiles a third faster without -g
 ok 'make VPATH=' builds_without_warning VPATH="$dir/clean"
 ok 'make VPATH= install DESTDIR=' make VPATH="$dir/clean" install DESTDIR="$dir/dest-vpath"
 cd "$dir/here" || exit
