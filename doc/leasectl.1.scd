@@ -201,7 +201,7 @@ END
 	- *library*, *sql*: a hint if the loaded *lease.so* lacks the security fixes of 1.7.1, or the installed SQL those of 1.8.
 	- *recovery*: the server is not in a recovery period.
 	- *waiters*: with the hosted script, the server detects waiters that have disconnected.
-	- *rights*: web API roles have no access, no function or view gives back access that was revoked, and users that alternate during password rotation act as the same role. No trigger on the lease tables can make calls fail, or uses a function of a role without the table owner's privileges. Other roles with TRIGGER or REFERENCES get a hint, which *SECURITY.md* explains.
+	- *rights*: web API roles have no access, no function or view gives back access that was revoked, and users that alternate during password rotation act as the same role. No trigger on the lease tables can make calls fail, or uses a function of a role without the table owner's privileges. There is a hint if other roles have TRIGGER or REFERENCES, or may execute the hosted script's private routines. *SECURITY.md* explains both risks.
 	- *margins*: every renewal had at least a third of the TTL left.
 	- *fences*: no transaction, prepared or not, has fenced or locked a lease for over a minute.
 	- *expired*: no lease has stayed expired for over a minute.

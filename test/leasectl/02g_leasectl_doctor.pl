@@ -102,11 +102,7 @@ like(warned('rights'), qr/^clients of a web API can read or block leases as anon
 SKIP:
 {
 	local $Lease::Hosted::top = "$FindBin::Bin/../../build/1.1";
-	if (!-d $Lease::Hosted::top)
-	{
-		diag('!!! THE FIRST HOSTED SCRIPT IS NOT TESTED: that needs the git history.');
-		skip 'no sources of version 1.1', 3;
-	}
+	skip 'it needs the git history, for the sources of release 1.1', 3 if !-d $Lease::Hosted::top;
 	sql('CREATE DATABASE first');
 	Lease::Hosted::install($node, 'first');
 	$node->safe_psql('first', 'ALTER SCHEMA public RENAME TO elsewhere');
@@ -136,6 +132,28 @@ if ($ENV{HOSTED})
 	sql(warned('waiters') =~ /(ALTER .*)/);
 	sql(q{CALL lease_internal.configure('recovery_grace', '1 min')});
 	like(leasectl('doctor', '-U', 'app'), qr/^0\|.*in effect: max_ttl = 00:00:00, recovery_grace = 00:01:00$/ms, 'doctor shows the settings of the script');
+
+	sql('DROP ROLE anon, authenticated; CREATE DATABASE restored OWNER tenant');
+	sql(q{ALTER DATABASE restored SET client_connection_check_interval = '1s'; CALL lease_internal.configure('recovery_grace', '0')});
+	my $restore = sub {
+		my (@options) = @_;
+		$node->command_ok([ qw(pg_dump -Fc -f), "$dir/dump", 'postgres' ], 'the database is dumped');
+		$node->command_ok([ qw(pg_restore --clean --if-exists -d restored), @options, "$dir/dump" ], "it is restored with (@options)");
+	};
+	my @doctor = qw(doctor -d restored -U app);
+	sql(q{CALL lease_internal.admit('public')});
+	$restore->();
+	unlike(leasectl(@doctor), qr/private routines/, 'a restore with privileges causes no hint');
+	$restore->('--no-acl');
+	for my $grant ('USAGE ON SCHEMA lease_internal TO PUBLIC', 'EXECUTE ON FUNCTION lease_internal.share_gate TO app')
+	{
+		my ($role) = $grant =~ /(\w+)$/;
+		$node->safe_psql('restored', "CALL lease_internal.admit('app'); GRANT $grant");
+		like(leasectl(@doctor), qr/\A0\|.*^hint +rights +$role may execute private routines\N*lease-hosted-plain\.sql again$/ms,
+			"doctor gives a hint after GRANT $grant, and exits with 0");
+		is(Lease::Hosted::script($node, 'restored', 'lease-hosted-plain', qw(-q -U tenant)), '', 'the script runs again');
+		unlike(leasectl(@doctor), qr/private routines/, 'that ends the hint');
+	}
 }
 else
 {

@@ -35,6 +35,17 @@ const std::string web_roles_query = privileges + R"(
               AND id IN (SELECT oid FROM pg_proc WHERE prosecdef OR prokind = 'p' OR probin IS NOT NULL))
     HAVING count(*) > 0)";
 
+// Lists the roles that may execute private helpers of the hosted script. These are unsafe because
+// they use their caller's search_path: they have neither a SET clause nor a bound body. The script
+// shares the five exceptions on purpose, and they qualify every name.
+constexpr const char *private_helpers_query = R"(
+    SELECT string_agg(DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, ', ')
+    FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner)))
+    WHERE pronamespace = to_regnamespace('lease_internal') AND grantee <> proowner
+      AND proconfig IS NULL AND prosqlbody IS NULL
+      AND proname NOT IN ('acquire', 'is_in_maintenance', 'may_commit', 'owns_transaction', 'refusal_to_commit')
+    HAVING count(*) > 0)";
+
 // Lists each grant that bypasses a revoked privilege through an equivalent object. The owner of the
 // database and the readers of dist_lock need the notes for a dump.
 const std::string bypasses_query = privileges + R"(
@@ -129,6 +140,15 @@ void Examination::web_roles() {
     for (const Row &row : probe(web_roles_query, {client_.session().schema()}))
         warn("rights", "clients of a web API can read or block leases as " + *row[0] +
                            "; to fix this, as the owner of the lease functions: " + remedy);
+}
+
+void Examination::private_helpers() {
+    if (client_.session().is_extension())
+        return;
+    for (const Row &row : probe(private_helpers_query))
+        hint("rights", *row[0] + " may execute private routines in lease_internal, and so could "
+                                 "run code as their owner; to fix this, as that owner: run the "
+                                 "current lease-hosted-plain.sql again");
 }
 
 void Examination::bypasses() {

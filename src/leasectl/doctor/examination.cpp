@@ -27,6 +27,7 @@ void Examination::run_checks() {
     dead_waiters();
     triggers();
     web_roles();
+    private_helpers();
     bypasses();
     views_of_runs();
     rotating_roles();

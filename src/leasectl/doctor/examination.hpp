@@ -29,6 +29,7 @@ private:
 
     // check_privileges.cpp
     void web_roles();
+    void private_helpers();
     void bypasses();
     void views_of_runs();
     void rotating_roles();
