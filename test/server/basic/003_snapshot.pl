@@ -53,6 +53,28 @@ is( $node->safe_psql('postgres',
 $holder->query_safe('COMMIT');
 $holder->quit;
 
+# These are more leases than a session caches TIDs for, and 360 rounds are an hour at a TTL of 30 s.
+$node->safe_psql('postgres', 'CREATE DATABASE many');
+my ($batcher, $other, $report) = map { Lease::Session->connect($node, database => 'many') } 1 .. 3;
+$batcher->must(q{CREATE EXTENSION lease; CREATE TABLE held AS
+	SELECT names, lease_try_all(names, 'a', '1 hour') AS tokens FROM (SELECT ARRAY(SELECT 'job' || generate_series(1, 1000))) AS n (names)});
+my $renew_each = q{SELECT true = ALL (lease_renew_each(names, array_fill(text 'a', '{1000}'), array_fill(interval '1 hour', '{1000}'), tokens)) FROM held};
+my $each_lease = 'FROM held, unnest(names, tokens) AS lease (name, token)';
+$report->must('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+is(scalar(grep { $batcher->must($renew_each) eq 't' } 1 .. 360), 360, '1,000 leases are renewed 360 times under an old snapshot');
+for my $case (
+	[ $batcher, 'a batch renewal', $renew_each ],
+	[ $other, 'a failed attempt of another session', "SELECT lease_try(name, 'b', '1 hour') $each_lease" ],
+	[ $other, 'a fence of another session', "SELECT lease_fence(name, token) $each_lease" ],
+	[ $other, 'a renewal by another session', "SELECT lease_renew(name, 'a', '1 hour') $each_lease" ])
+{
+	my ($session, $call, $sql) = @$case;
+	my ($hit, $read) = $session->must("EXPLAIN (ANALYZE, BUFFERS, FORMAT YAML) $sql") =~ /Shared Hit Blocks: (\d+)\s+Shared Read Blocks: (\d+)/
+	  or die 'EXPLAIN shows no pages';
+	cmp_ok(($hit + $read) / 1000, '<=', 30, "$call then reads at most 30 pages for each lease");
+}
+$_->quit for $batcher, $other, $report;
+
 # Updates that are never HOT, and readers.
 my $script = q{\if :client_id < 2
 SELECT 1/lease_renew('moving', 'a', '1 hour')::int;
@@ -94,7 +116,7 @@ never_missing('page full, old snapshot held');
 $node->safe_psql('postgres', 'CREATE INDEX ON dist_lock (renewed_at)');
 never_missing('every update non-HOT, old snapshot held');
 
-# Each index scan reads all dead versions, so a session needs one only when the row has moved to another page.
+# An index scan can read all dead versions, so a session needs one only when the row has moved to another page.
 my @renewers = map { Lease::Session->connect($node) } 1, 2;
 my $scans = q{SELECT idx_scan FROM pg_stat_xact_user_tables WHERE relname = 'dist_lock'};
 my $index_scans = 0;
