@@ -35,12 +35,18 @@ LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
 $$;
 
 DECLARE
-    found_object pg_catalog.text;
+    existing record;
 BEGIN
-    SELECT object INTO found_object FROM lease_internal.objects(target)
+    SELECT object, name, pg_get_userbyid(owner) AS owner INTO existing FROM lease_internal.objects(target)
      WHERE name IS NOT NULL AND (name = ANY (old_objects) AND pg_get_userbyid(owner) = current_user) IS NOT TRUE;
-    IF FOUND THEN
-        RAISE duplicate_object USING MESSAGE = format('%s already exists', found_object),
+    IF installed IS NOT NULL AND existing.name = ANY (old_objects) THEN
+        RAISE duplicate_object USING MESSAGE = format('%s already exists', existing.object),
+            DETAIL = format('All objects of lease need one owner, but this one belongs to role "%s", '
+                            'and schema "lease_internal" to role "%s".', existing.owner, current_user),
+            HINT = format('If you have changed its owner, change it back, or transfer everything that role "%1$s" owns '
+                          'with REASSIGN OWNED BY %1$I TO %2$I.', current_user, existing.owner);
+    ELSIF FOUND THEN
+        RAISE duplicate_object USING MESSAGE = format('%s already exists', existing.object),
             HINT = 'Rename it, or put another schema first in "search_path". '
                    'If pg_restore --clean left it behind, see "Restore a dump of an older version" in doc/hosted.md.';
     END IF;

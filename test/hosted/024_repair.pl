@@ -11,7 +11,7 @@ use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-need_sources('1.3', '1.5');
+need_sources(qw(1.3 1.5 1.8 1.9));
 local $ENV{HOSTED} = 1;
 my $node = Lease::Node::make('repair');
 $node->safe_psql('postgres', 'CREATE ROLE app LOGIN');
@@ -82,6 +82,18 @@ for my $case ([ '1.3', '../build/1.5/sql/lease-hosted' ], [ '1.3', 'lease-hosted
 		$owner->must(slurp_file("$Lease::Hosted::top/examples/hosted/drop-leftovers.sql"));
 	}
 	repairs_ok($before, "the restore of version $version");
+}
+
+is(script('remove-hosted') . script('lease-hosted'), '', 'the current version is installed');
+$app->must(q{SELECT lease_try_once('job', 'a', '1 h', 'key')});
+$before = $owner->must($state);
+command_ok([ 'pg_dump', '-Fc', '-f', $dump, @connection ], 'the new installation is dumped');
+for my $version (qw(1.8 1.9))
+{
+	install($version);
+	is(script('lease-hosted'), '', "version $version is upgraded");
+	command_ok([ 'pg_restore', '--clean', @connection, $dump ], 'the dump of a new installation replaces it without an error');
+	is($owner->must($state) =~ s/[^|]*$//r, $before =~ s/[^|]*$//r, 'the lease, the run, the seed and the setting are those of the dump');
 }
 
 Lease::Node::unhurt($node);
