@@ -83,8 +83,9 @@ my ($sql_version) = read_file('lease.control') =~ /$sql_version_in{'lease.contro
 my ($patch) = read_file('META.json') =~ /$package_version_in{'META.json'}\d+\.\d+\.(\d+)/;
 my $package = "$sql_version.$patch";
 my $current = $patch ? $package : $sql_version;
+my $next_patch = "$sql_version." . ($patch + 1);
 my ($heading) = read_file('CHANGELOG.md') =~ /^## \[(.*?)\]/m;
-my $is_released = $patch ? $heading ne 'Unreleased' : -e "sql/lease--$sql_version.sql";
+my $is_released = $patch ? read_file('CHANGELOG.md') =~ /^## \[\Q$package\E\]/m : -e "sql/lease--$sql_version.sql";
 my $hosted_checksum = sha256_hex(read_file('sql/lease-hosted-plain.sql')) . "  sql/lease-hosted-plain.sql\n";
 my $debian_date = strftime('%a, %d %b %Y %T +0000', gmtime);
 
@@ -115,6 +116,8 @@ sub check
 		mismatches($is_released ? $current : $previous, %last_release_in),
 		hosted_problems());
 	push @problems, "CHANGELOG.md starts with [$heading], but should start with [$expected_heading].\n" if $heading ne $expected_heading;
+	push @problems, "Version $current is released. Remove that heading, and let make next-version NEXT=$next_patch add it.\n"
+	  if $is_released && $heading eq 'Unreleased';
 	push @problems, "release/commits.txt ends with $previous, which is not the release before $current.\n" if !precedes_current($previous);
 	die @problems if @problems;
 	return;
@@ -161,7 +164,6 @@ sub start_sql
 sub start_next
 {
 	my $next = shift // '';
-	my $next_patch = "$sql_version." . ($patch + 1);
 	my $has_new_sql = $next =~ /\A[1-9]\d*\.(?:0|[1-9]\d*)\z/ && version->parse("v$next") > version->parse("v$sql_version");
 	die "Name a version after $current: make next-version NEXT=X.Y, or NEXT=$next_patch for a patch\n" if !$has_new_sql && $next ne $next_patch;
 	die "Version $current is not released yet. Run make release first.\n" if !$is_released;

@@ -28,6 +28,9 @@ refused_after_change() {
     cp "$dir/original" "$1"
     return "$status"
 }
+heading_names_remedy() {
+    refused_after_change CHANGELOG.md 'agree about the version' '2a ## [Unreleased]' 2>&1 | grep "make next-version NEXT=$1"
+}
 installs() { make -n install LEASECTL= | grep -E "install.* $1 "; }
 ! grep -qF '## [Unreleased]' CHANGELOG.md || { describe_version && make -s release >/dev/null; }
 release=$(sed -n 's/^   "version": "\(.*\)",$/\1/p' META.json)
@@ -54,6 +57,7 @@ ok 'it dates the changelog' grep -Ex '## \[9.0.0\] - [0-9]{4}(-[0-9]{2}){2}' CHA
 ok 'neither command commits or tags' test "$(git rev-list --count HEAD)$(git tag)" = 2
 ok 'a second make release is refused' declines 'already released' release
 ok 'a frozen release is accepted' accepted
+ok 'a handwritten Unreleased heading is refused with the remedy' heading_names_remedy 9.0.1
 ok 'make install takes the frozen script' installs '[^ ]*sql/lease--9.0.sql'
 ok 'a second make freeze is refused' grep 'is frozen' <<<"$(make freeze 2>&1)"
 ok 'a change of the sources is refused after the release' refused_after_change sql/runs/start.sql 'give its install script'
@@ -73,6 +77,7 @@ describe_version
 ok 'make release, for a patch' make release
 ok 'the patch changes no script or SQL version' keeps_sql
 ok 'a released patch is accepted' accepted
+ok 'an Unreleased heading does not reopen it' heading_names_remedy 9.0.2
 ok 'the README names it' grep -F 'The current release is 9.0.1' README.md
 ok 'a second release of the patch is refused' declines 'already released' release
 ok 'so is a change of its hosted script' refused_after_change sql/lease-hosted-plain.sql 'agree about the version'
