@@ -75,7 +75,7 @@ BOOST_AUTO_TEST_CASE(all_properties_hold_under_all_nemeses) {
     const std::int64_t runs = number_from_environment("MINUTES", 1);
     const std::uint64_t seed = seed_from_environment();
     if (!can_repack())
-        std::cout << "!!! pg_repack IS NOT INSTALLED for this server: skipping its nemesis.\n";
+        std::cout << "skipped 1 in chaos: pg_repack is not installed for this server\n";
     Report report;
     for (std::int64_t i = 0; i < runs || (i < runs + 3 && !faults_missing_in(report).empty());
          i++) {

@@ -21,11 +21,7 @@ run_all($look, 'directly', \%env, @clients);
 
 SKIP:
 {
-	if (!Lease::Clients::works('pgbouncer', '--version'))
-	{
-		diag('!!! pgbouncer CANNOT BE HAD HERE, and is not tested.');
-		skip 'pgbouncer cannot be had here', 1;
-	}
+	skip 'pgbouncer is not installed', 1 if !Lease::Clients::works('pgbouncer', '--version');
 	my $pooler = Lease::Pooler->start($node, session => 3, transaction => 1);
 	# The last round uses a server connection that an earlier round has used.
 	for my $mode (qw(session transaction transaction))

@@ -12,7 +12,7 @@ use Lease::Queue;
 use Lease::Session;
 use Test::More;
 
-plan skip_all => '!!! pgbouncer CANNOT BE HAD HERE' if !Lease::Clients::works('pgbouncer', '--version');
+plan skip_all => 'pgbouncer is not installed' if !Lease::Clients::works('pgbouncer', '--version');
 
 my $node = Lease::Node::make('pooled');
 my $pooler = Lease::Pooler->start($node, session => 1, transaction => 1);

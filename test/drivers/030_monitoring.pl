@@ -19,7 +19,7 @@ use Time::HiRes qw(sleep time);
 
 for my $program (qw(prometheus-postgres-exporter prometheus promtool))
 {
-	plan skip_all => "!!! $program CANNOT BE HAD HERE" if !Lease::Clients::works($program, '--version');
+	plan skip_all => "$program is not installed" if !Lease::Clients::works($program, '--version');
 }
 
 my $monitoring = "$FindBin::Bin/../../monitoring";

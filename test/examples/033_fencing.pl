@@ -85,7 +85,7 @@ is(runs('elsewhere', "$row; SELECT body FROM state", token => $old), 'newer', 'a
 my ($script) = examples('fencing/put.sh');
 SKIP:
 {
-	skip 'no flock', 6 if system('flock --version >/dev/null 2>&1') != 0;
+	skip 'flock is not installed', 6 if system('flock --version >/dev/null 2>&1') != 0;
 	my $file = $node->basedir . '/file';
 	my $put = sub { return system('sh', '-c', "$script\nprintf %s \"\$3\" | put \"\$1\" \"\$2\"", 'sh', $file, @_) >> 8; };
 	is($put->($old, 'old'), 0, 'a file: the first token');

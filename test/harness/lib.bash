@@ -41,15 +41,15 @@ show() {
     printf -- '---\n'
 }
 
-# add_counts LOG STATUS: adds the last line "N passed, M failed" of LOG to $passed and $failed. A
-# command that failed without such a line counts as one failure.
-add_counts() {
-    local counts
-    counts=$(sed -n 's/^\([0-9]*\) passed, \([0-9]*\) failed$/\1 \2/p' "$1" | tail -n 1)
-    counts=${counts:-0 0}
-    passed=$((passed + ${counts% *}))
-    failed=$((failed + ${counts#* }))
-    [ "$2" -eq 0 ] || [ "${counts#* }" != 0 ] || failed=$((failed + 1))
+# Unsets the variables that could lead a driver or tool to one of the caller's servers. Setting PGHOST is not enough,
+# because PGHOSTADDR, PGSERVICE and FLYWAY_URL override it. PG_CONFIG and other names with PG_ select the build, and stay.
+ignore_callers_servers() {
+    local name
+    for name in $(compgen -e); do
+        case $name in
+            PG[!_]* | DATABASE_URL | REDIS* | ETCD* | FLYWAY_* | SPRING_* | CELERY_* | DJANGO_* | LEASE_SOCKET_DIR) unset "$name" ;;
+        esac
+    done
 }
 
 # clean_copy REPOSITORY DIRECTORY: the sources, also those that are not committed, and nothing that was built.

@@ -128,6 +128,7 @@ missing_optional() {
     ! wanted tap server chaos || missing_repack
     ! wanted examples || [ -e "$("$PG_CONFIG" --pkglibdir)/pg_cron.so" ] || echo "postgresql-$major-cron"
     ! wanted tap server leasectl hosted drivers conformance pools || programs pgbouncer
+    ! wanted tap leasectl || programs nroff:groff-base
     ! wanted drivers || missing_drivers
     ! wanted conformance || missing_languages probe
     ! wanted pools || missing_languages pools

@@ -1,10 +1,15 @@
 # prove.pl COUNTS FILE...: runs tests as prove does, and writes to the file COUNTS
-# "passed failed" over all their assertions, then the tests that failed, a line each.
+# "passed failed" over all their assertions, then a line "failed FILE" for each test that failed, and the skips in the
+# format of counts.bash. A test that skips all its assertions counts as one skip.
 # A test that dies, does not end, or does not keep to its plan, has at least one failure.
 use strict;
 use warnings;
 use FindBin;
 use TAP::Harness;
+
+# BAIL_OUT would cancel the other tests, and PostgreSQL's modules call it whenever a server or command fails. With
+# this method, it only ends its own test with an error.
+sub TAP::Parser::Result::Bailout::is_bailout { return 0 }
 
 my ($counts, @files) = @ARGV;
 my $limit = $ENV{LONG} ? 7200 : 900;    # seconds for each; conformance, the longest, takes about half of that
@@ -24,7 +29,25 @@ $SIG{TERM} = sub {
 	exit 143;
 };
 
+my %skips;    # the count for each "FILE: REASON"
+
+sub read_line
+{
+	my ($file, $line) = @_;
+	# The parser does not look into subtests, whose assertions are indented.
+	$skips{"$file: $1"}++ if $line =~ /^(?: *ok\b.*?|1\.\.0) # skip\b *(.*)/i;
+	warn "$file: $line\n" if $line =~ /^Bail out!/;
+	return;
+}
+
+sub watch_parser
+{
+	my ($parser, $job) = @_;
+	return $parser->callback(ALL => sub { read_line($job->[0], $_[0]->raw) });
+}
+
 my $aggregate = TAP::Harness->new({
+	callbacks => { made_parser => \&watch_parser },
 	timer => 1, failures => 1, jobs => $ENV{JOBS} // 2,
 	exec => sub { command($_[1]) } })->runtests(@files);
 
@@ -34,11 +57,12 @@ for my $name ($aggregate->descriptions)
 {
 	my ($parser) = $aggregate->parsers($name);
 	next unless $parser->has_problems;
-	push @bad, $name;
+	push @bad, "failed $name";
 	$failed += scalar($parser->failed) || 1;
 }
 
 open my $out, '>', $counts or die "$counts: $!";
-print $out "$_\n" for scalar($aggregate->passed) . " $failed", @bad;
+my $passed = $aggregate->passed - $aggregate->skipped;
+print $out "$_\n" for "$passed $failed", @bad, map { "skipped $skips{$_} in $_" } sort keys %skips;
 close $out or die "$counts: $!";
 exit($failed ? 1 : 0);

@@ -1,6 +1,6 @@
 # Runs several commands that each end with "N passed, M failed", and adds these counts. Sourced after lib.bash.
-passed=0
-failed=0
+# shellcheck source=test/harness/counts.bash
+. "$(dirname "${BASH_SOURCE[0]}")/counts.bash"
 summary=()
 
 # record TITLE SECONDS STATUS LOG: counts a step that has ended.
@@ -8,7 +8,7 @@ record() {
     local before=$failed outcome=ok
     add_counts "$4" "$3"
     [ "$failed" -eq "$before" ] || outcome=FAILED
-    summary+=("$(printf '%5s s  %-6s  %s\n' "$2" "$outcome" "$1" && sed -n '/^failed in /p' "$4")")
+    summary+=("$(printf '%5s s  %-6s  %s\n' "$2" "$outcome" "$1")")
 }
 
 # step COMMAND...: leaves the command out if an idle step has failed, also one of a script that has started this one.
@@ -23,6 +23,12 @@ step() {
     "$@" </dev/null 2>&1 | tee "$log" || status=$?
     record "$*" $((SECONDS - began)) "$status" "$log"
     rm "$log"
+}
+
+# unavailable SELECTION WHERE REASON: counts a part that cannot run here. That is a failure if the user has selected the
+# parts by name, and a skip if SELECTION is empty.
+unavailable() {
+    if [ -n "$1" ]; then fail "$2" "$3"; else skip 1 "$2" "$3"; fi
 }
 
 # start_idle_steps LINE...: runs these lines of shell in the background, one after the other. They get only the CPU time
@@ -62,8 +68,7 @@ await_idle_steps() {
 
 # Lists the steps with their times, and exits.
 finish() {
-    printf '\n'
-    printf '%s\n' "${summary[@]}"
-    printf '%s passed, %s failed\n' "$passed" "$failed"
-    exit $((failed > 0))
+    printf '%s\n' '' "${summary[@]}"
+    totals
+    exit
 }

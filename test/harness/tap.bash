@@ -1,18 +1,23 @@
 # TAP from shell. Sourced.
+# shellcheck source=test/harness/counts.bash
+. "$(dirname "${BASH_SOURCE[0]}")/counts.bash"
 counted=0
-failed=0
 
-# ok NAME COMMAND...: what the command prints is shown if it fails.
+# ok NAME COMMAND...: what the command prints is shown if it fails. A command that reports a skip has not passed.
 ok() {
     local name=$1 output
     shift
     counted=$((counted + 1))
-    if output=$("$@" 2>&1); then
-        printf 'ok %s - %s\n' "$counted" "$name"
-    else
+    if ! output=$("$@" 2>&1); then
         failed=$((failed + 1))
         printf 'not ok %s - %s\n' "$counted" "$name"
         tail -n 100 <<<"$output" | sed 's/^/# /' >&2
+    elif grep -qE '^skipped [0-9]+ in ' <<<"$output"; then
+        add_skips <<<"$output"
+        printf 'ok %s - %s # SKIP %s\n' "$counted" "$name" "${remarks[-1]#*: }"
+    else
+        passed=$((passed + 1))
+        printf 'ok %s - %s\n' "$counted" "$name"
     fi
 }
 
@@ -28,9 +33,5 @@ none() {
     [ -z "$lines" ] || { printf '%s\n' "$lines" && false; }
 }
 
-# The last line, for prove; or for people, where prove does not count.
+# Ends a test that prove runs. Other scripts end with `totals`.
 done_testing() { printf '1..%s\n' "$counted"; }
-totals() {
-    printf '\n%s passed, %s failed\n' "$((counted - failed))" "$failed"
-    [ "$failed" -eq 0 ]
-}

@@ -82,7 +82,7 @@ for my $release (@built)
 SKIP:
 {
 	my $python = '/usr/bin/python3';    # Debian's, which has the driver
-	skip '!!! psycopg IS MISSING, so no released library is tested', 2 * @releases if !run_log([ 'env', $python, '-c', 'import psycopg' ]);
+	skip 'psycopg is not installed, so no released library is tested', 2 * @releases if !run_log([ 'env', $python, '-c', 'import psycopg' ]);
 	my $job = 'import sys, pg_lease; pg_lease.Leases(sys.argv[1]).run(sys.argv[2], lambda lease: lease.check(), once="key")';
 	for my $release (@releases)
 	{

@@ -20,7 +20,7 @@ sub next_token { return $_[0]->safe_psql('postgres', q{CALL lease_acquire('risin
 
 SKIP:
 {
-	skip '!!! pgbouncer is not installed', 5 if system 'command -v pgbouncer >/dev/null';
+	skip 'pgbouncer is not installed', 5 if system 'command -v pgbouncer >/dev/null';
 	my $pooler = Lease::Pooler->start($node, transaction => 10, user => 'tenant', settings => 'server_lifetime = 1');
 	my $pooled = { PGPORT => $pooler->port, PGDATABASE => 'transaction' };
 	my ($status, $out, $err) = Lease::Ctl::run($node, 'doctor', '--conformance', $pooled);

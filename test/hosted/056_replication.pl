@@ -33,7 +33,7 @@ $one->must('COMMIT');
 SKIP:
 {
 	my ($libraries) = run_command([ $ENV{PG_CONFIG} // 'pg_config', '--pkglibdir' ]);
-	skip('!!! pglogical is not installed', 1) if !-e "$libraries/pglogical.so";
+	skip('pglogical is not installed for PostgreSQL ' . $node->pg_version, 1) if !-e "$libraries/pglogical.so";
 	$node->append_conf('postgresql.conf', 'shared_preload_libraries = pglogical');
 	$node->restart;
 	$node->safe_psql('postgres', sprintf q{CREATE EXTENSION pglogical; SELECT pglogical.create_node('provider', $$%s$$)}, $node->connstr('postgres'));

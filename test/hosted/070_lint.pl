@@ -9,7 +9,7 @@ use Test::More;
 
 $ENV{HOSTED} = 1;
 my $node = Lease::Node::make('lint');
-plan skip_all => '!!! plpgsql_check is not installed' if (Lease::Node::answer($node, 'CREATE EXTENSION plpgsql_check'))[1];
+plan skip_all => 'plpgsql_check is not installed for PostgreSQL ' . $node->pg_version if (Lease::Node::answer($node, 'CREATE EXTENSION plpgsql_check'))[1];
 
 my $routines = q{pg_proc p JOIN pg_language l ON l.oid = prolang AND lanname = 'plpgsql' AND proowner = 'tenant'::regrole};
 cmp_ok($node->safe_psql('postgres', "SELECT count(*) FROM $routines"), '>', 50, 'the routines are found');

@@ -13,6 +13,7 @@ use Lease::Unlocked;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
+plan skip_all => 'it needs the extension, and installs the hosted script itself' if $ENV{HOSTED};
 my $node = Lease::Node::make('twins', fsync => 'on', log_error_verbosity => 'verbose');
 $node->safe_psql('postgres', 'CREATE ROLE guest LOGIN');
 my $database;

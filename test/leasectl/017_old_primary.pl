@@ -35,7 +35,7 @@ $_->stop for @{ $safe->{servers} };
 
 SKIP:
 {
-	skip 'the commits of the hosted script always wait for the standby', 2 if $ENV{HOSTED};
+	skip 'it needs the extension, because the commits of the hosted script always wait for the standby', 2 if $ENV{HOSTED};
 	my $unsafe = fail_over('recovery_period', 'lease.recovery_grace' => $ttl);
 	ok(!$unsafe->{holder}->ends(0), 'with a recovery period, the holder on the old primary is still running');
 	$unsafe->{holder}->signal('TERM');

@@ -11,6 +11,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(time);
 
+plan skip_all => 'it needs the extension, because only there does a crash start a recovery period' if $ENV{HOSTED};
 my $node = Lease::Node::make('recovered', 'lease.recovery_grace' => '10s', fsync => 'on');
 sub leasectl { return Lease::Ctl::run($node, @_) }
 

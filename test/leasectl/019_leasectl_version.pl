@@ -14,6 +14,7 @@ use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
+plan skip_all => 'it needs the extension, and installs the hosted script itself' if $ENV{HOSTED};
 my $version = decode_json(slurp_file("$FindBin::Bin/../../META.json"))->{version};
 my $node = Lease::Node::make('version', fsync => 'on', 'lease.max_ttl' => '1h');
 is((Lease::Ctl::run($node, '--version'))[1], "leasectl $version\n", 'leasectl --version');
@@ -35,7 +36,7 @@ sub doctor_accepts_library
 doctor_accepts_library('direct connection');
 SKIP:
 {
-	skip '!!! pgbouncer IS MISSING', 3 if !grep { -x "$_/pgbouncer" } split /:/, $ENV{PATH};
+	skip 'pgbouncer is not installed', 3 if !grep { -x "$_/pgbouncer" } split /:/, $ENV{PATH};
 	my $pooler = Lease::Pooler->start($node, transaction => 1, settings => 'server_lifetime = 0');
 	my $report = doctor_accepts_library('a new session for each transaction', '-p', $pooler->port, '-d', 'transaction');
 	like($report, qr/in effect: lease\.max_ttl = 1h/, 'doctor also sees the other settings through that pooler');

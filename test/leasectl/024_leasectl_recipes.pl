@@ -90,7 +90,7 @@ s{/usr/local/bin/|^ExecStart=\K}{$dir/bin/}gm, s{^User=.*\n}{}m for values %unit
 append_to_file("$dir/$_", $unit{$_}) for keys %unit;
 SKIP:
 {
-	skip 'no systemd-analyze', 2 if system('systemd-analyze --version >/dev/null 2>&1');
+	skip 'systemd-analyze is not installed', 2 if system('systemd-analyze --version >/dev/null 2>&1');
 	for my $name (sort keys %unit)
 	{
 		my $out = qx(systemd-analyze verify --man=no '$dir/$name' 2>&1);
@@ -152,7 +152,7 @@ sub on_terminal
 
 SKIP:
 {
-	skip 'no IO::Pty', 13 if !eval { require IO::Pty; 1 };
+	skip 'IO::Pty is not installed', 13 if !eval { require IO::Pty; 1 };
 	my $job = q{leasectl run --once "it's" -- -job echo runs};
 	on_terminal(100, $job);
 	my ($advice) = on_terminal(100, $job) =~ /has already succeeded; .*: (leasectl forget .*)/;
@@ -181,7 +181,7 @@ SKIP:
 # A terminal.
 SKIP:
 {
-	skip 'no IO::Pty', 43 if !eval { require IO::Pty; 1 };
+	skip 'IO::Pty is not installed', 43 if !eval { require IO::Pty; 1 };
 	my ($pty, $pid);
 	my $seen = '';
 	my $open = sub {

@@ -11,7 +11,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my @unshare = qw(unshare --user --map-root-user --mount --pid --fork);
-plan skip_all => 'no namespaces for this user' if system("@unshare --mount-proc true 2>/dev/null") != 0;
+plan skip_all => 'this user cannot create namespaces' if system("@unshare --mount-proc true 2>/dev/null") != 0;
 
 my $node = Lease::Node::make('container');
 my $dir = $node->basedir;

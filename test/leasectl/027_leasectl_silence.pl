@@ -106,7 +106,7 @@ like($frozen->err, qr/^leasectl: no renewal succeeded, \d+ attempts? got no resp
 
 SKIP:
 {
-	skip 'no pgbouncer', 6 if !$has_pooler;
+	skip 'pgbouncer is not installed', 6 if !$has_pooler;
 	ok($node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM lease_waiters WHERE name = 'forgotten'}),
 		'behind a pooler: a run whose session is lost waits in a new one');
 	sql(q{SELECT lease_release('forgotten', 'other')});

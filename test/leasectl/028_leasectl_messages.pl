@@ -79,7 +79,7 @@ close $_ for $reader, $writer;
 
 SKIP:
 {
-	skip 'no IO::Pty', 2 if !$pty;
+	skip 'IO::Pty is not installed', 2 if !$pty;
 	is($narrow->status(15), 7, 'a terminal that is nearly full: the lease is renewed');
 	# If the reader continues, it gets the whole line.
 	$mute = mute($pty->slave, "\x01" x 255, '-v', Lease::Ctl::until_file("$dir/read"));

@@ -77,7 +77,7 @@ sql(q{DELETE FROM dist_lock WHERE name <> 'it''s'});
 
 SKIP:
 {
-	skip 'no pgbouncer', 3 if !grep { -x "$_/pgbouncer" } split /:/, $ENV{PATH};
+	skip 'pgbouncer is not installed', 3 if !grep { -x "$_/pgbouncer" } split /:/, $ENV{PATH};
 	my $pooler = Lease::Pooler->start($node, transaction => 2);
 	my %pooled = (PGHOST => $pooler->host, PGPORT => $pooler->port, PGDATABASE => 'transaction');
 	my $note = q{psql -XAtc "SELECT note FROM leases WHERE name = '$LEASE_NAME'"};

@@ -290,7 +290,7 @@ subtest 'a group that the job has only joined is left alone' => sub {
 # In its own PID namespace, a script can choose the next PID, and takes all processes with it when it exits.
 subtest 'process IDs that belong to other processes' => sub {
 	my @unshare = qw(unshare --user --map-root-user --mount --pid --fork);
-	plan skip_all => 'no namespaces for this user'
+	plan skip_all => 'this user cannot create namespaces'
 	  if system("@unshare --mount-proc sh -c 'echo 9 >/proc/sys/kernel/ns_last_pid' 2>/dev/null") != 0;
 	local @ENV{qw(PGHOST PGPORT PGDATABASE PGUSER)} = ($node->host, $node->port, 'postgres', $node->safe_psql('postgres', 'SELECT current_user'));
 	my $await = 'await() { until test "$@"; do ((SECONDS < 30)) || exit; sleep 0.05; done; };';

@@ -81,7 +81,7 @@ $watch->status;
 
 SKIP:
 {
-	skip '!!! pgbouncer IS NOT INSTALLED', 4 if !$pooler;
+	skip 'pgbouncer is not installed', 4 if !$pooler;
 	my $backend = through_pooler('statement', 'SELECT pg_backend_pid()');
 	like((Lease::Ctl::run($node, 'ls', pooled($_)))[1], qr/^job +held/m, "ls works in $_ mode") for qw(statement transaction);
 	is(through_pooler('statement', 'SELECT pg_backend_pid()'), $backend, 'the pooler keeps its server connection');

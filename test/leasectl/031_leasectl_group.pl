@@ -12,7 +12,7 @@ use Test::More;
 my @unshare = qw(unshare --user --map-root-user --mount --pid --kill-child --mount-proc);
 my $hidepid = 'mount -t proc -o hidepid=2 proc /proc';
 my $unprivileged = 'setpriv --bounding-set -all';
-plan skip_all => 'no namespaces for this user'
+plan skip_all => 'this user cannot create namespaces'
   if system("@unshare sh -c 'echo 9 >/proc/sys/kernel/ns_last_pid && $hidepid && $unprivileged true' 2>/dev/null") != 0;
 
 my $node = Lease::Node::make('group');

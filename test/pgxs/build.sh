@@ -2,6 +2,7 @@
 # Builds in the ways of PGXS users: in place, in another directory, and with DESTDIR. The library must keep
 # the rules for C++ in the server.
 . test/pgxs/lib.bash
+. test/lint/symbols.bash
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 
@@ -98,14 +99,7 @@ ok 'make VPATH= installs the same files' installed_in "$dir/dest-vpath"
 ok 'make -f elsewhere clean' make -C "$dir/f" -f "$dir/here/Makefile" clean
 ok 'nothing is left there but directories' bash -c "! find '$dir/f' -type f -o -type l | grep ."
 
-# The library uses no exceptions, run-time types, guarded statics or heap of C++, and exports only the
-# functions that the server calls.
-lib=$dir/vpath/lease.so
-undefined_is_clean() { ! nm -D --undefined-only "$lib" | grep -E ' (_Zn[wa]|_Zd[la]|__cxa_(throw|guard|allocate|begin_catch|pure)|_ZSt[0-9]+__throw|__gxx_personality)'; }
-exports_are_entry_points() {
-    ! nm -D --defined-only "$lib" | cut -d ' ' -f 3 |
-        grep -vE "^(Pg_magic_func|_PG_init|(pg_finfo_)?(lease|dist_lock)_[a-z_]+${COVERAGE:+|__gcov_.*|mangle_path})\$"
-}
-ok 'the library needs nothing of C++ that throws or allocates' undefined_is_clean
-ok 'the library exports its entry points only' exports_are_entry_points
+# `make lint` checks the same, but only with one server and compiler.
+ok 'the library needs nothing of C++ that throws or allocates' throws_nothing "$dir/vpath/lease.so"
+ok 'the library exports its entry points only' exports_entry_points "$dir/vpath/lease.so"
 done_testing

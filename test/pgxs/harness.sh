@@ -86,7 +86,7 @@ ok 'a failed build keeps its exit status' test "$(build_progress false)" = 'Comp
 ok 'without apt-get, one message lists all that is missing' diff <(lacks_on_bare_machine | sed -E 's/-([0-9]+|all)\b//g') - <<'END'
 There is no apt-get here, so install the equivalents of these packages of Debian:
   needed: g++ perl postgresql-server-dev
-  !!! for parts that are left out otherwise: libpq-dev
+  for parts that are left out otherwise: libpq-dev
 If PostgreSQL is installed, name its pg_config: make test PG_CONFIG=path
 status 1
 END

@@ -13,7 +13,7 @@ export const database = 'jobs';
 export const pool = new pg.Pool({ database });
 export const db = new pg.Client({ database });
 export const leases = new Leases({ database, log: () => {} });
-export const needsExtension = { skip: Boolean(process.env.HOSTED) };
+export const needsExtension = { skip: Boolean(process.env.HOSTED) && 'needs the extension' };
 
 before(() => Promise.all([db.connect(), freeAll(leases)]));
 after(() => Promise.all([db.end(), pool.end(), leases.end()]));

@@ -15,7 +15,11 @@ def pytest_sessionstart():
 def pytest_unconfigure(config):
     stats = config.pluginmanager.get_plugin("terminalreporter").stats
     passed, failed, errors = (len(stats.get(kind, [])) for kind in ("passed", "failed", "error"))
-    print(f"{passed} passed, {failed + errors} failed")
+    skips = stats.get("skipped", [])
+    for report in skips:
+        print(f"skipped 1 in clients/python: {report.nodeid}: {report.longrepr[2]}")
+    skipped = f", {len(skips)} skipped" if skips else ""
+    print(f"{passed} passed, {failed + errors} failed{skipped}")
 
 
 @pytest.fixture(autouse=True)

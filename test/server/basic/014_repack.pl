@@ -15,7 +15,7 @@ sub sql { return $node->safe_psql('postgres', @_) }
 
 my $program = sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'pg_repack'})
   && qx(pg_repack --version 2>/dev/null);
-plan skip_all => '!!! pg_repack IS NOT INSTALLED for this server (its package may need a newer minor release of the server)'
+plan skip_all => 'pg_repack is not installed for this server (its package may need a newer minor release of the server)'
   if !$program;
 
 # Returns the leases without the columns that the keeper changes.

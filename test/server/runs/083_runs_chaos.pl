@@ -20,7 +20,7 @@ my @levels = ('READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE');
 srand $seed;
 
 local $ENV{PATH} = "$ENV{PATH}:/usr/sbin";
-plan skip_all => '!!! pgbouncer is not installed' if !can_run('pgbouncer');
+plan skip_all => 'pgbouncer is not installed' if !can_run('pgbouncer');
 my $server = Lease::Node::make('runs_chaos', synchronous_commit => 'off', restart_after_crash => 'on');
 my $pooler = Lease::Pooler->start($server, transaction => 3, settings => 'server_login_retry = 0.1');
 sub sql { my ($query) = @_; return $server->safe_psql('postgres', $query) }

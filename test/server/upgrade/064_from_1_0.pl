@@ -27,7 +27,11 @@ if ($is_real)
 }
 else
 {
-	diag('!!! THE LIBRARY OF VERSION 1.0 CANNOT BE BUILT HERE: the current one fills the database.');
+	my $reason =
+	    !$places ? 'needs a server that loads an extension from another folder'
+	  : $major >= 19 ? "does not compile for PostgreSQL $major"
+	  : 'needs the git history';
+  SKIP: { skip "the library of version 1.0 $reason, so the current one fills the database", 1 }
 }
 my $node = Lease::Node::make('from_1_0', $places =~ /^(\w+) = '(.*)'$/mg);
 sub connected { return Lease::Session->connect($node, @_) }

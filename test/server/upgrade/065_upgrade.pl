@@ -16,7 +16,7 @@ my ($current) = slurp_file("$repository/lease.control") =~ /^default_version = '
 my ($current_library) = slurp_file("$repository/META.json") =~ /^ {3}"version": "(.*)",$/m;
 my $next = $current =~ s/(\d+)$/$1 + 1/er;
 my $places = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
-plan skip_all => '!!! UPGRADES NEED make test-server, AND A SERVER THAT LOADS AN EXTENSION FROM ELSEWHERE' unless $places;
+plan skip_all => 'it needs a server that loads an extension from another folder' unless $places;
 
 # The server finds these files before its own.
 my $dir = PostgreSQL::Test::Utils::tempdir();

@@ -14,7 +14,7 @@ use Test::More;
 
 my $repository = "$FindBin::Bin/../../..";
 my $places = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
-plan skip_all => '!!! RELEASE 1.1 CANNOT BE LOADED HERE' if !$places;
+plan skip_all => 'it needs a server that loads an extension from another folder' if !$places;
 need_sources('1.1');
 my $dir = PostgreSQL::Test::Utils::tempdir();
 install_extension_of('1.1', "$dir/files");

@@ -12,7 +12,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $paths = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
-plan skip_all => '!!! RELEASE 1.8 CANNOT BE LOADED HERE' if !$paths;
+plan skip_all => 'it needs a server that loads an extension from another folder' if !$paths;
 need_sources('1.8');
 my $files = PostgreSQL::Test::Utils::tempdir();
 install_extension_of('1.8', $files);

@@ -33,7 +33,7 @@ sub add_worker
 sub cluster
 {
 	my ($share) = run_command([ $ENV{PG_CONFIG}, '--sharedir' ]);
-	plan skip_all => '!!! CITUS IS NOT INSTALLED for this server' if !-e "$share/extension/citus.control";
+	plan skip_all => 'Citus is not installed for this server' if !-e "$share/extension/citus.control";
 	my $coordinator = node('coordinator');
 	$coordinator->safe_psql('postgres', sprintf q{SELECT citus_set_coordinator_host('%s', %d)}, $coordinator->host, $coordinator->port);
 	return ($coordinator, map { add_worker($coordinator, node("worker$_")) } 1 .. 2);

@@ -35,7 +35,7 @@ sub _configure
 	return close($out) ? '' : "@command: $error";
 }
 
-sub _skip { plan skip_all => "no network namespace in which machines can vanish: $_[0]" }
+sub _skip { plan skip_all => "this user cannot create namespaces with their own network: $_[0]" }
 
 $ENV{PATH} .= ":/usr/sbin:/sbin";    # of ip and nft, for ordinary users
 if (!defined $outside)

@@ -44,7 +44,7 @@ sub need_sources
 {
 	my (@releases) = @_;
 	my $missing = join ', ', grep { !-d "$top/build/$_" } @releases;
-	plan skip_all => "!!! THIS TEST NEEDS THE GIT HISTORY, for the sources of release $missing" if $missing;
+	plan skip_all => "it needs the git history, for the sources of release $missing" if $missing;
 	return;
 }
 

@@ -19,7 +19,8 @@ import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 final class InstallationsTest extends Fixture {
   @ParameterizedTest
   @ValueSource(strings = {"1.0", "1.1"})
-  @DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+")
+  @DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+",
+      disabledReason = "it needs the extension")
   void oldServerRenewsBesideLockedRowAndReleasesAfterFence(String version) throws Exception {
     String old = database("old");
     sql(old, "CREATE EXTENSION lease VERSION '" + version + "'");
@@ -44,7 +45,8 @@ final class InstallationsTest extends Fixture {
   }
 
   @Test
-  @DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+")
+  @DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+",
+      disabledReason = "it needs the extension")
   void failureIsRecordedAlsoIfTheEncodingLacksItsText() throws Exception {
     String latin = database("latin", "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0");
     sql(latin, "CREATE EXTENSION lease");

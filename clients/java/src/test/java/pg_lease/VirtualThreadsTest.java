@@ -23,7 +23,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** Virtual threads, whose sockets an interrupt closes. */
-@EnabledForJreRange(minVersion = 21)
+@EnabledForJreRange(minVersion = 21, disabledReason = "Java 21 or later is not installed")
 final class VirtualThreadsTest extends Fixture {
   private ExecutorService threads;
 

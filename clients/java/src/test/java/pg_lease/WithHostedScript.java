@@ -7,7 +7,8 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.condition.DisabledIfEnvironmentVariable;
 
 /** Repeats a class's inherited tests with the hosted script in place of the extension. */
-@DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+")
+@DisabledIfEnvironmentVariable(named = "HOSTED", matches = ".+",
+    disabledReason = "it needs the extension")
 interface WithHostedScript {
   @BeforeAll
   static void installScript() throws Exception {
