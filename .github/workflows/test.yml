@@ -1,4 +1,4 @@
-# Runs the server's suites on each supported major of PostgreSQL, and everything else once. weekly.yml has the long suites.
+# Runs the parts of .ci/run on PostgreSQL 15, and the server's suites on each later major. weekly.yml has the long suites.
 # On macOS, it runs the first commands of README with the server of Homebrew.
 name: test
 
@@ -12,34 +12,37 @@ permissions:
   contents: read
 
 jobs:
+  parts:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [basic, lint, server, leasectl, hosted, libraries, conformance]
+    uses: ./.github/workflows/debian.yml
+    with:
+      command: .ci/run ${{ matrix.part }}
+
   server:
     name: PostgreSQL ${{ matrix.major }}
     strategy:
       fail-fast: false
       matrix:
-        major: [15, 16, 17, 18, 19]
-    uses: ./.github/workflows/make.yml
+        major: [16, 17, 18, 19]
+    uses: ./.github/workflows/debian.yml
     with:
       major: ${{ matrix.major }}
-      arguments: test SUITES="regress isolation smoke server chaos hosted pgxs"
+      command: make test SUITES="regress isolation smoke server chaos hosted pgxs"
 
-  once:
+  # .ci/run has no time for these.
+  extra:
     strategy:
       fail-fast: false
       matrix:
-        arguments:
-          - lint
-          - test UNIT_SANITIZE=1 SUITES="consistency unit leasectl examples drivers"
-          - test-hosted
-          - test-memory MEMORY=assertions
-          - test-clients LANGS=cpp
-          - test-clients LANGS=go
-          - test-clients LANGS=java
-          - test-clients LANGS=node
-          - test-clients LANGS=python
-    uses: ./.github/workflows/make.yml
+        command:
+          - make test-hosted SUITES=tap # all tests of leasectl with the hosted script
+          - make test-memory MEMORY=assertions
+    uses: ./.github/workflows/debian.yml
     with:
-      arguments: ${{ matrix.arguments }}
+      command: ${{ matrix.command }}
 
   macos:
     name: macOS, PostgreSQL ${{ matrix.major }}

@@ -25,7 +25,7 @@ jobs:
           - test-readme
           - test-upgrade
           - soak soak-failover soak-runs soak-clients MINUTES=10
-    uses: ./.github/workflows/make.yml
+    uses: ./.github/workflows/debian.yml
     with:
-      arguments: ${{ matrix.arguments }}
+      command: make ${{ matrix.arguments }}
       minutes: 150

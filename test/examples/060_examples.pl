@@ -25,7 +25,9 @@ is_deeply([ grep { !/\.dockerignore$/ && $tests !~ /\b\Q$_\E\b/ } map { basename
 # These examples are commands that the project itself runs.
 my ($commands) = examples('first/demo.sh');
 my $ci = text_of('.ci/run');
-is_deeply([ grep { $ci !~ /^step \Q$_\E\b/m } $commands =~ /^(make \w+)/mg ], [], 'README: the two commands are run before a change goes in');
+is_deeply([ grep { $ci !~ /\bstep \Q$_\E$/m } $commands =~ /^(make \w+)/mg ], [], 'README: the two commands are run before a change goes in');
+my ($parts) = $ci =~ /^parts=\((.+)\)$/m or die '.ci/run lists no parts';
+is_deeply([ text_of('.github/workflows/test.yml') =~ /part: \[(.*)\]/ ], [ $parts =~ s/ /, /gr ], 'the GitHub workflow runs each part of .ci/run');
 my ($install) = examples('first/install.sh');
 my $build = text_of('test/pgxs/build.sh');
 is_deeply([ grep { $build !~ /^ok .*\b$_\b/m } $install =~ /^(?:sudo )?(make(?: [a-z]+\b(?!=))?)/mg ], [], 'README: installing is what its test does');

@@ -1,10 +1,10 @@
-# Runs one make command on Debian 12 for the other workflows, and keeps the logs if it fails.
-name: make
+# Runs one command on Debian 12 for the other workflows, and keeps the logs if it fails.
+name: debian
 
 on:
   workflow_call:
     inputs:
-      arguments:
+      command:
         type: string
         required: true
       major:
@@ -18,7 +18,7 @@ permissions:
   contents: read
 
 jobs:
-  make:
+  run:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
@@ -59,7 +59,7 @@ jobs:
         run: git config --system --add safe.directory '*'
 
       # This installs the server and all that the tests need. Unlike the job's timeout, that of a step leaves time to keep the logs.
-      - run: make ${{ inputs.arguments }}
+      - run: ${{ inputs.command }}
         timeout-minutes: ${{ inputs.minutes }}
 
       - name: Collect the logs
@@ -68,9 +68,9 @@ jobs:
         run: |
           find /tmp/lease.* -type f \( -name '*.log' -o -name log -o -name 'regress_log_*' -o -name regression.diffs \) -print0 |
               tar -czf logs.tar.gz --null -T -
-          echo "name=logs-$MAJOR-$(printf %s "$ARGUMENTS" | tr -cs '[:alnum:]' -)" >>"$GITHUB_OUTPUT"
+          echo "name=logs-$MAJOR-$(printf %s "$COMMAND" | tr -cs '[:alnum:]' -)" >>"$GITHUB_OUTPUT"
         env:
-          ARGUMENTS: ${{ inputs.arguments }}
+          COMMAND: ${{ inputs.command }}
 
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         if: failure()
