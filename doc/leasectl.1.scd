@@ -180,7 +180,7 @@ END
 	*--to* names the successor, which must use the same role, and must either be waiting already or claim the lease with *lease_try()*. A *leasectl run* that starts later does not accept the lease, which then stays blocked for its TTL.
 
 	Under *leasectl run*, call *leasectl hand-over "$LEASE_NAME" "$LEASE_OWNER"* between two steps, and exit if it succeeds. If no response arrives, the command is terminated. After a successful or unconfirmed hand-over, *leasectl run* exits with 76.
-	A hand-over uses an attempt, so raise *--attempts* with *--once* or *--once-per*. It passes only one lease and ignores *--keep*, so with *--also* or *--keep*, simply exit instead.
+	A hand-over uses an attempt, so raise *--attempts* with *--once* or *--once-per*. If you use *--also* or *--keep*, let the command exit instead of handing over, because *hand-over* transfers only the lease that you name, and the successor gets it without waiting for *--keep*.
 
 *forget*
 	Delete the runs of _KEY_, by default the newest key, so that it can run again. Requires the privileges of the role that ran it.
@@ -189,7 +189,7 @@ END
 	Delete leases that have been idle for longer than *--older-than*, and runs that are older than that. The purge works in batches. It keeps the runs of a period that is not over yet, and each job's last successful run.
 	To remove retired jobs completely, add *--include-last*. A job counts as retired if all its runs are older than *--older-than*.
 
-	With _NAME_, delete only that job's runs, and say if an old last success was kept. With *--prefix*, scan only the names with that literal, non-empty prefix. *doc/requests.md* uses this for single-use names.
+	With _NAME_, delete only that job's runs. If its last successful run is older than *--older-than* but was kept, *purge* says so. With *--prefix*, scan only the names with that literal, non-empty prefix. *doc/requests.md* uses this for single-use names.
 
 *doctor*
 	Run the checks below. Some appear only if they have something to report. Warnings from *margins*, *expired* and *runs* stop after 7 days. Hints do not affect the exit status.
@@ -201,7 +201,7 @@ END
 	- *library*, *sql*: a hint if the loaded *lease.so* lacks the security fixes of 1.7.1, or the installed SQL those of 1.8.
 	- *recovery*: the server is not in a recovery period.
 	- *waiters*: with the hosted script, the server detects waiters that have disconnected.
-	- *rights*: web API roles have no access, no function or view gives back access that was revoked, and users that alternate during password rotation act as the same role. No trigger on the lease tables can make calls fail, or uses a function of a role without the table owner's privileges. There is a hint if other roles have TRIGGER or REFERENCES, or may execute the hosted script's private routines. *SECURITY.md* explains both risks.
+	- *rights*: web API roles have no access, no function or view gives back access that was revoked, and users that alternate during password rotation act as the same role. The check also warns of a trigger on the lease tables that can make calls fail because another role may have created it, and of one whose function belongs to a role without the table owner's privileges. There is a hint if other roles have TRIGGER or REFERENCES, or may execute the hosted script's private routines. *SECURITY.md* explains both risks.
 	- *margins*: every renewal had at least a third of the TTL left.
 	- *fences*: no transaction, prepared or not, has fenced or locked a lease for over a minute.
 	- *expired*: no lease has stayed expired for over a minute.
@@ -269,11 +269,14 @@ Behind a pooler, proxy or NAT, a waiting run occasionally opens a second connect
 
 *run* briefly retries serialization failures, even without *--wait*.
 
-If one connection hangs, *run* repeats the request on a new one, with two exceptions. With *--owner*, a hanging acquisition exits with 69, because the lease might belong to another run.
-The start of a recorded run is repeated only with a TTL above 10 seconds, and not after *--within*. If that start fails, *run* says how to rerun the job.
+If one connection hangs, *run* repeats the request on a new one, with two exceptions:
 
-If a table lock blocks *ls*, *runs*, *waiters* or *doctor*, they name the blocking sessions on standard error. Only *doctor* gives up, under *--conformance* with status 69.
-It needs transactions, so it fails through a pooler in statement mode.
+- With *--owner*, a hanging acquisition exits with 69, because the lease might belong to another run.
+- With *--once* or *--once-per*, *run* waits 10 seconds for the server to record the start of the attempt. It repeats that request only if the lease is still valid, which needs a TTL above 10 seconds, and *--within* has not passed. If it gives up, the attempt may be used up although the command never ran, so *run* prints how to rerun the job.
+
+If a table lock blocks *ls*, *runs*, *waiters* or *doctor*, they name the blocking sessions on standard error. The first three keep waiting. *doctor* gives up after 10 seconds and reports the lock as a problem, or with *--conformance* exits with 69.
+
+*doctor* uses transactions, so it does not work through a pooler in statement mode.
 
 *connect_timeout* defaults to 10 seconds per host. For *run*, the default is a sixth of the TTL, between 2 and 10 seconds.
 
@@ -303,7 +306,8 @@ A second process, *lease-guard*, stops the job if *leasectl* hangs, is suspended
 *leasectl* does not stop the following, so use *lease_fence()* to reject their writes:
 
 - A daemon that has started its own session. Use *setsid*(1) for a process that must survive a stopped job, because *nohup*(1) is not enough. *leasectl* logs such a survivor if its parent was still running.
-- A process in another group whose parent had exited before the stop, such as a service that a finished *su -c* has started. The same goes for a service that a trap restarts through *su* within *--grace*, unless the job is stopped again while that *su* is running.
+- A process in another group whose parent had exited before the stop, such as a service that a finished *su -c* has started.
+- A service that the script's trap handler starts with *su* during *--grace*, for example to bring it back after a backup. However, if the job is stopped a second time while that *su* is still running, the service is stopped too.
 - Steps in other groups, if the command exits by itself or dies of a signal that did not come from *leasectl*, such as ^C in a terminal.
 - Rarely, a step that starts just as its script is terminated. If a script starts many steps per second, use *timeout --foreground*.
 - Processes that *leasectl* lacks the permission to signal, for example under *sudo*(8).
