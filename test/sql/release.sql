@@ -67,17 +67,20 @@ SELECT token > :old_token AS higher, last_owner, last_end FROM dist_lock;
 
 -- With `keep`, counted from the start of the tenure, no owner gets the lease before that time, not even the
 -- last one.
-SELECT lease_try('kept', 'a', '10 s');
-SELECT lease_release('kept', 'a', keep => '500 ms');
+SELECT lease_try('kept', 'a', '10 h');
+SELECT lease_release('kept', 'a', keep => '1 h');
 SELECT lease_try('kept', 'a', '1 h') AS releaser, lease_try('kept', 'b', '1 h') AS another,
        lease_token('kept', 'a') AS token, lease_renew('kept', 'a', '1 h') AS renewal,
        clock_timestamp() < expiry AS in_time
   FROM dist_lock WHERE name = 'kept';
-SELECT owner, expiry = acquired_at + interval '500 ms' AS expiry, last_owner, last_end, ttl
+SELECT owner, expiry = acquired_at + interval '1 h' AS expiry, last_owner, last_end, ttl
   FROM dist_lock WHERE name = 'kept';
-DO $$ BEGIN PERFORM pg_sleep_until((SELECT expiry FROM dist_lock WHERE name = 'kept')); END $$;
-SELECT lease_try('kept', 'b', '1 h');
-SELECT owner, takeovers, last_owner, last_end FROM dist_lock WHERE name = 'kept';
+
+-- After that time, the lease is available.
+SELECT lease_try('cooled', 'a', '1 h'), lease_release('cooled', 'a', keep => '100 ms');
+DO $$ BEGIN PERFORM pg_sleep_until((SELECT acquired_at + interval '100 ms' FROM dist_lock WHERE name = 'cooled')); END $$;
+SELECT lease_try('cooled', 'b', '1 h');
+SELECT owner, takeovers, last_owner, last_end FROM dist_lock WHERE name = 'cooled';
 
 -- A renewal does not change the start of the tenure, from which `keep` counts.
 SELECT lease_try('kept2', 'a', '10 s');

@@ -11,13 +11,13 @@ SELECT name, owner, token = :old_token AS token, expiry = renewed_at + interval 
   FROM dist_lock;
 
 -- The new expiry counts from now, so it may be earlier than the old one.
-SELECT lease_renew('job', 'a', '1 s');
-SELECT expiry = renewed_at + interval '1 s' AS expiry, ttl FROM dist_lock;
+SELECT lease_renew('job', 'a', '30 s');
+SELECT expiry = renewed_at + interval '30 s' AS expiry, ttl FROM dist_lock;
 
 -- min_margin is the shortest margin of the tenure.
 SELECT lease_renew('job', 'a', '1 h');
 SELECT lease_renew('job', 'a', '1 h');
-SELECT min_margin BETWEEN '0' AND '1 s' AS min_margin FROM dist_lock;
+SELECT min_margin BETWEEN '0' AND '30 s' AS min_margin FROM dist_lock;
 
 -- With a token, the call renews only the tenure of this token.
 SELECT lease_renew('job', 'a', '1 min', :old_token);
