@@ -33,12 +33,15 @@ UPDATE dist_lock SET expiry = clock_timestamp() - interval '3.2 s' WHERE name = 
 DO $$
 DECLARE
     reason text;
+    expired_at timestamptz := (SELECT expiry FROM dist_lock WHERE name = 'expired');
+    at_least numeric := round(extract(epoch FROM clock_timestamp() - expired_at), 1);
 BEGIN
     PERFORM lease_fence('expired', (SELECT token FROM dist_lock d WHERE d.name = 'expired'));
 EXCEPTION WHEN SQLSTATE 'LEASE' THEN
     GET STACKED DIAGNOSTICS reason = PG_EXCEPTION_DETAIL;
-    IF reason !~ '^The lease expired 3\.\d s ago\.$' THEN
-        RAISE WARNING '%', reason;
+    IF (substring(reason FROM '^The lease expired (\d+\.\d) s ago\.$')::numeric
+        BETWEEN at_least AND round(extract(epoch FROM clock_timestamp() - expired_at), 1)) IS NOT TRUE THEN
+        RAISE EXCEPTION '%', reason;
     END IF;
 END $$;
 -- After a takeover, another token is current.

@@ -68,7 +68,7 @@ BEGIN
             ok := lease_try('N' || i, 'w' || i % 7, '1 h') AND NOT lease_try('N' || i, 'other', '1 h')
               AND lease_renew('N' || i, 'w' || i % 7, '3 h') AND lease_token('N' || i, 'w' || i % 7) IS NOT NULL;
             IF NOT ok THEN
-                RAISE WARNING 'wrong at %', i;
+                RAISE EXCEPTION 'wrong at %', i;
             END IF;
             IF i % 5 = 0 THEN
                 ROLLBACK;
@@ -77,7 +77,7 @@ BEGIN
             COMMIT;
             BEGIN
                 IF NOT lease_release('N' || i, 'w' || i % 7) THEN
-                    RAISE WARNING 'no release of %', i;
+                    RAISE EXCEPTION 'no release of %', i USING ERRCODE = 'LQ002'; -- not caught below
                 END IF;
                 IF i % 3 = 0 THEN
                     RAISE EXCEPTION 'undo';
@@ -160,6 +160,7 @@ SELECT damage();
 -- The indexes are dropped, and the primary key has another name.
 DROP INDEX by_lower, by_upper_owner, by_expiry, by_expiry_brin, by_token, by_owner_and_name, by_owner_hash, by_ttl_partial, by_grants_gin, by_picky;
 ALTER INDEX dist_lock_pkey RENAME TO "the key";
+UPDATE dist_lock SET expiry = clock_timestamp();
 CALL work(1, 30);
 SELECT damage();
 
