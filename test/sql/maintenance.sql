@@ -70,10 +70,22 @@ SELECT name, stored FROM dist_lock ORDER BY name;
 ALTER TABLE dist_lock DROP COLUMN stored, DROP COLUMN rewritten;
 SELECT all_right();
 
+-- VACUUM keeps deleted rows while another process, such as an automatic ANALYZE, has an older snapshot.
+-- Without FREEZE, it also skips a page that is pinned, as during a checkpoint.
+CREATE PROCEDURE wait_for_snapshots() LANGUAGE plpgsql AS $$
+BEGIN
+    FOR i IN 1..6000 LOOP
+        EXIT WHEN NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()
+                                                             AND coalesce(backend_xmin, backend_xid) IS NOT NULL);
+        PERFORM pg_sleep(0.01), pg_stat_clear_snapshot();
+    END LOOP;
+END $$;
+
 -- Rows are deleted together with their pages.
 SELECT count(*) FROM generate_series(1, 1000) i WHERE lease_try('n' || i, 'many', '1 h');
 DELETE FROM dist_lock WHERE name LIKE 'n%';
-VACUUM (TRUNCATE on) dist_lock;
+CALL wait_for_snapshots();
+VACUUM (FREEZE, TRUNCATE on) dist_lock;
 SELECT pg_relation_size('dist_lock') < 8 * 8192 AS truncated;
 SELECT count(lease_token('n' || i, 'many')) FROM generate_series(1, 1000) i;
 SELECT count(*) FROM generate_series(1, 1000) i WHERE lease_renew('n' || i, 'many', '1 h');
@@ -88,7 +100,8 @@ SELECT lease_try('job', 'a', '1 h'), all_right();
 SELECT lease_try('here', 'a', '1 h');
 SELECT ctid AS old_ctid FROM dist_lock WHERE name = 'here' \gset
 DELETE FROM dist_lock WHERE name = 'here';
-VACUUM dist_lock;
+CALL wait_for_snapshots();
+VACUUM (FREEZE) dist_lock;
 SELECT count(*) FROM generate_series(1, 200) i WHERE lease_try('m' || i, 'a', '1 h');
 SELECT count(*) = 1 AS place_taken FROM dist_lock WHERE ctid = :'old_ctid' AND name <> 'here';
 SELECT lease_token('here', 'a'), lease_renew('here', 'a', '1 h'), lease_renew_all(ARRAY['here'], 'a', '1 h');
@@ -109,5 +122,6 @@ SELECT lease_token('job', 'a'), lease_try('job', 'b', '1 h'), lease_renew('job',
 ROLLBACK;
 SELECT all_right();
 
+DROP PROCEDURE wait_for_snapshots();
 DROP FUNCTION all_right();
 DROP EXTENSION lease;
