@@ -36,7 +36,7 @@ step g_commit   { COMMIT; }
 step g_rollback { ROLLBACK; }
 
 session x
-setup           { SET client_min_messages = warning; SET lock_timeout = 0; SET statement_timeout = 0; }
+setup           { SET deadlock_timeout = '10 s'; SET client_min_messages = warning; SET lock_timeout = 0; SET statement_timeout = 0; }
 step x_begin    { BEGIN; }
 step x_break    { SELECT lease_break('k'); }
 step x_timeout  { SET lock_timeout = '50 ms'; }
@@ -90,7 +90,7 @@ permutation x_begin x_lock h_release g_pass v_uses x_commit v_row # extension on
 
 # The holder of a fence waits for a row of the session that releases the lease. One of them gets an error, and
 # the other continues.
-permutation g_begin g_update f_begin f_pass f_update g_release(f_update) f_commit g_rollback v_row
+permutation g_begin g_update f_begin f_pass f_update g_release(f_update) g_rollback f_commit v_row
 # The same with a break.
 permutation x_begin x_update g_begin g_pass x_break g_update(x_break) g_rollback x_commit v_row
 # Two transactions of one tenure have passed the fence, and both release the lease. One of them gets an error.

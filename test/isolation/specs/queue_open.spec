@@ -24,6 +24,8 @@ step s1_lock     { SELECT name FROM dist_lock WHERE name = 'expired' FOR UPDATE;
 step s1_back     { ROLLBACK TO s; }
 step s1_commit   { COMMIT; }
 step s1_rollback { ROLLBACK; }
+step s1_commits  { DO $$ BEGIN RAISE NOTICE 'commits'; END $$; COMMIT; }
+step s1_aborts   { DO $$ BEGIN RAISE NOTICE 'aborts'; END $$; ROLLBACK; }
 
 session s2
 step s2_new      { CALL lease_acquire('new', 'b', '1 h'); }
@@ -69,8 +71,9 @@ permutation s1_begin s1_short s2_free s1_commit s4_rows
 # An uncommitted release or break: its commit or rollback decides.
 permutation s1_begin s1_release s2_held s1_commit s4_rows
 permutation s1_begin s1_break s2_held s1_commit s4_rows
-permutation s1_begin s1_release s2_soon s1_rollback s4_rows
-permutation s1_begin s1_keep s2_soon s1_commit s4_rows
+# The notices keep the order of the output if s2_soon times out before isolationtester has seen it wait.
+permutation s1_begin s1_release s2_soon(s1_aborts notices 1) s1_aborts s4_rows
+permutation s1_begin s1_keep s2_soon(s1_commits notices 1) s1_commits s4_rows
 
 # A row that was locked manually.
 permutation s1_begin s1_lock s2_begin s2_expired s3_expired s1_commit s2_rollback s4_rows

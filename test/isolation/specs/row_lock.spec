@@ -21,19 +21,22 @@ step l_key      { UPDATE dist_lock SET name = 'moved' WHERE name = 'k'; }
 step l_delete   { DELETE FROM dist_lock WHERE name = 'k'; }
 step l_insert   { INSERT INTO dist_lock (name, token) VALUES ('new', 1); }
 step l_gone     { DELETE FROM dist_lock WHERE name = 'free'; }
-step l_sleep    { DO $$ BEGIN PERFORM pg_sleep(1.1); END $$; }
+step l_sleep    { DO $$ BEGIN PERFORM pg_sleep_until((SELECT expiry + '100 ms' FROM dist_lock WHERE name = 'k')); END $$; }
+step l_waiting  { SELECT count(*) AS waiting FROM pg_stat_activity WHERE datname = current_database() AND cardinality(pg_blocking_pids(pid)) > 0; }
 step l_commit   { COMMIT; }
 step l_rollback { ROLLBACK; }
 
 session holder
 setup           { SET client_min_messages = error; }
-step h_short    { SELECT lease_renew('k', 'a', '1 s'); }
+step h_short    { SELECT lease_renew('k', 'a', '500 ms'); }
+step h_seconds  { SELECT lease_renew('k', 'a', '5 s'); }
 step h_renew    { SELECT lease_renew('k', 'a', '2 h'); }
 step h_all      { SELECT lease_renew_all(ARRAY['free', 'k'], 'a', '2 h'); }
 step h_try      { SELECT lease_try('k', 'a', '2 h'); }
 step h_any      { SELECT lease_try_any(ARRAY['k', 'other'], 'a', '2 h'); }
 step h_release  { SELECT lease_release('k', 'a'); }
 step h_timeout  { SET lock_timeout = '50 ms'; }
+step h_longer   { SET lock_timeout = '600 ms'; }
 step h_notime   { SET lock_timeout = 0; }
 step h_begin    { BEGIN; }
 step h_savept   { SAVEPOINT s; }
@@ -43,6 +46,13 @@ step h_stmt     { SET statement_timeout = '500 ms'; }
 step h_nostmt   { SET statement_timeout = 0; }
 step h_others   { SELECT lease_try('free', 'a', '1 h'), lease_try('expired', 'c', '1 h'), lease_try('new', 'a', '1 h'); }
 step h_row      { SELECT owner, ttl, expiry > clock_timestamp() AS live FROM dist_lock WHERE name = 'k'; }
+
+session holder2
+step h2_all     { SELECT lease_renew_all(ARRAY['free', 'k'], 'a', '2 h'); }
+
+session holder3
+setup           { SET client_min_messages = error; }
+step h3_release { SELECT lease_release('k', 'a'); }
 
 session other
 setup           { SET client_min_messages = error; }
@@ -82,10 +92,9 @@ permutation l_begin l_update h_try l_commit h_row
 permutation l_begin l_update h_any l_commit h_row
 permutation l_begin l_update h_release o_try l_commit o_try
 
-# The tenure has ended at the end of the wait.
-permutation h_short l_begin l_update h_renew l_sleep l_commit h_row
-permutation h_short l_begin l_update h_all l_sleep l_commit h_row
-permutation h_short l_begin l_update h_release l_sleep l_commit h_row
+# The tenure has ended at the end of the wait. Three calls share one expiry, because it has to be far enough
+# away for them to start in time on a slow machine.
+permutation h_seconds l_begin l_update h2_all h3_release(h2_all) h_renew(h3_release) l_sleep l_waiting l_commit h_row
 permutation l_begin l_expire h_renew l_commit h_row
 permutation l_begin l_expire h_release l_commit h_row
 permutation l_begin l_take h_renew l_commit h_row
@@ -103,8 +112,9 @@ permutation l_begin l_delete h_renew l_rollback h_row
 permutation l_begin l_delete h_release l_rollback h_row
 permutation l_begin l_expire h_try l_rollback h_row
 
-# A try of the holder waits no longer than its tenure lasts.
-permutation h_short l_begin l_update h_try l_sleep h_row l_commit
+# A try of the holder waits no longer than its tenure lasts. A longer wait would reach lock_timeout, and
+# after a shorter one, h_row would show a live lease.
+permutation h_longer h_short l_begin l_update h_try(*) h_row l_commit h_notime
 
 # lock_timeout limits the wait and raises an error.
 permutation l_begin l_update h_timeout h_renew(*) h_release(*) h_all(*) h_try(*) h_row l_commit h_notime h_renew
@@ -113,4 +123,4 @@ permutation l_begin l_update h_timeout h_renew(*) h_release(*) h_all(*) h_try(*)
 permutation l_begin l_update h_stmt h_renew(*) h_release(*) h_all(*) h_try(*) h_nostmt h_row l_commit h_renew
 permutation l_begin l_update h_begin h_stmt h_savept h_try(*) h_back h_release(*) h_back h_nostmt h_row l_commit h_renew h_commit h_row
 permutation l_begin l_update h_begin h_timeout h_savept h_try(*) h_back h_notime h_row l_commit h_try h_commit h_row
-permutation h_short l_begin l_update h_begin h_savept h_try l_sleep h_row l_commit h_try h_commit h_row
+permutation h_short l_begin l_update h_begin h_savept h_try(*) h_row l_commit h_try h_commit h_row
