@@ -12,7 +12,7 @@ use Time::HiRes qw(time);
 sub new
 {
 	my ($class) = @_;
-	my $self = bless { file => PostgreSQL::Test::Utils::tempdir() . '/offset' }, $class;
+	my $self = bless { file => PostgreSQL::Test::Utils::tempdir() . '/offset', offset => 0 }, $class;
 	append_to_file($self->{file}, pack 'q', 0);
 	return $self;
 }
@@ -38,8 +38,15 @@ sub set_to
 {
 	my ($self, $time) = @_;
 	my $epoch = $self->{node}->safe_psql('postgres', "SELECT extract(epoch FROM timestamptz '$time')");
+	return $self->advance($epoch - time - $self->{offset});
+}
+
+sub advance
+{
+	my ($self, $seconds) = @_;
+	$self->{offset} += $seconds;
 	open my $file, '+<:raw', $self->{file} or die $!;
-	syswrite $file, pack 'q', ($epoch - time) * 1e6 or die $!;
+	syswrite $file, pack 'q', $self->{offset} * 1e6 or die $!;
 	return close $file;
 }
 

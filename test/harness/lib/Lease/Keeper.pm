@@ -9,12 +9,13 @@ use Exporter 'import';
 use Lease::Node;
 use Lease::Queue qw(eventually);
 use Lease::Session;
+use List::Util qw(min);
 use POSIX ();
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-our @EXPORT = qw(attached cpu_seconds eventually keeper keepers gone held log_is_quiet new_log rounds_in sleep stop_keeper time until_held);
+our @EXPORT = qw(attached cpu_seconds eventually keeper keepers gone held log_is_quiet new_log rounds_in run_round sleep stop_keeper time);
 
 # The session takes these leases and binds them to itself.
 sub attached
@@ -76,6 +77,21 @@ sub stop_keeper
 	die 'the keeper never sleeps';
 }
 
+# Wakes the keeper, whose sleep ignores a change of the clock, and waits until it has done a whole round
+# or has exited. That takes two wake-ups, because the first one may fall into a round that began earlier.
+sub run_round
+{
+	my ($look) = @_;
+	for (1 .. 2)
+	{
+		my $woken = $look->must('SELECT clock_timestamp()');
+		kill HUP => keepers($look);
+		eventually($look, "SELECT count(*) = 0 FROM $keepers AND (state = 'idle' AND state_change > '$woken') IS NOT TRUE")
+		  or die 'the keeper finishes no round';
+	}
+	return;
+}
+
 # Whether the last one goes in time.
 sub gone
 {
@@ -92,15 +108,17 @@ sub cpu_seconds
 	return ($fields[11] + $fields[12]) / POSIX::sysconf(POSIX::_SC_CLK_TCK());
 }
 
-# How often the keeper fell asleep in that time.
+# How often the keeper fell asleep in that time. A stall of the test counts as 0.1 s, because it hides the rounds.
 sub rounds_in
 {
 	my ($look, $seconds) = @_;
-	my ($until, %times) = (time + $seconds);
-	while (time < $until)
+	my %times;
+	while ($seconds > 0)
 	{
+		my $began = time;
 		$times{$_}++ for split /\n/, $look->must("SELECT state_change FROM $keepers AND state = 'idle'");
 		sleep 0.005;
+		$seconds -= min(time - $began, 0.1);
 	}
 	return keys(%times) - 1;
 }
