@@ -16,6 +16,7 @@ enum class Workload {
     mixed,
     grant_vs_fence, // acquire in a slow transaction, or write with a possibly stale token
     renew,          // the holder renews in a tight loop
+    long_keep,      // release with a cooling time that outlasts the run
     crash_safe,     // never use a tenure after giving it up, as a recovery period requires
 };
 

@@ -36,11 +36,14 @@ void watch_moving_rows(Config &config) {
     config.leases = 2;
 }
 
-// Cooling must outlast a server restart.
+// Cooling must outlast even a slow server restart. With a single lease, no other grant flushes the
+// WAL between the release and the crash.
 void long_cooling(Config &config) {
+    config.workload = Workload::long_keep;
     config.clients = 3;
-    config.leases = 2;
-    config.max_ttl = 3 * second;
+    config.leases = 1;
+    config.baseline = 0;
+    config.chaos = 5 * second;
 }
 
 // An abandoned tenure must outlast even a slow server restart.

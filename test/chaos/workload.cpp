@@ -82,6 +82,9 @@ private:
         case Workload::crash_safe:
             crash_safe_tenure(random_lease());
             break;
+        case Workload::long_keep:
+            start_long_cooling(random_lease());
+            break;
         case Workload::renew:
             renew_repeatedly(random_lease());
         }
@@ -99,6 +102,11 @@ private:
         bool holds = client_.try_lease(lease, config_.max_ttl) == Outcome::ok;
         for (int renewals = 0; holds && renewals < 500; renewals++)
             holds = client_.renew(lease, config_.max_ttl, true) == Outcome::ok;
+    }
+
+    void start_long_cooling(int lease) {
+        if (client_.try_lease(lease, config_.max_ttl) == Outcome::ok)
+            client_.release_and_keep(lease, 3600 * second);
     }
 
     void crash_safe_tenure(int lease) {
