@@ -17,8 +17,7 @@ sub work_on_silent_network
 	$s->pause(0.5);
 	$relay->order($order);
 	$s->ends($probe, 'lost');
-	my $late = $probe->ended_at - $probe->last_tick;
-	$s->expect($late < 1.5, "the call is back 1.5 s after the work, not $late");
+	$s->within(1.5, $probe->ended_at - $probe->last_tick, 'after the work, the call is back');
 	$s->measure($probe);
 	return;
 }
