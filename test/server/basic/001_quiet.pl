@@ -76,7 +76,7 @@ SELECT 1/(lease_renew_all('{held,expired,none}', 'b', '1 min') = '{}')::int;
 	'try_all' => q{SELECT 1/(lease_try_all('{expired,held,none}', 'b', '1 min') IS NULL)::int;
 },
 	'token' => q{SELECT 1/(lease_token('held', 'b') IS NULL)::int;
-SELECT 1/(lease_token('held', 'a') > 0)::int;
+SELECT 1/(coalesce(lease_token('held', 'a'), 0) > 0)::int;
 });
 
 costs_nothing(

@@ -81,7 +81,7 @@ SELECT 1/lease_renew('moving', 'a', '1 hour')::int;
 \elif :client_id = 2
 SELECT 1/(NOT lease_try('moving', 'b', '1 hour'))::int;
 \else
-SELECT 1/(lease_token('moving', 'a') = :token)::int;
+SELECT 1/(coalesce(lease_token('moving', 'a'), 0) = :token)::int;
 \endif
 };
 
@@ -100,7 +100,7 @@ sub never_missing
 		q{SELECT 1/lease_renew('moving', 'a', '1 hour')::int;});
 	Lease::Node::pgbench_ok($node, "-T 2 -c 2 -C -D token=$token",
 		"$what: nor by new sessions",
-		q{SELECT 1/(lease_token('moving', 'a') = :token)::int;
+		q{SELECT 1/(coalesce(lease_token('moving', 'a'), 0) = :token)::int;
 SELECT 1/(NOT lease_try('moving', 'b', '1 hour'))::int;
 });
 	Lease::Node::pgbench_stop($writer, "$what: the writer was at it all the time");

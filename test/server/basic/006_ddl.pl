@@ -18,7 +18,7 @@ my $calls = q{\set n random(1, 500)
 \set r random(1, 2000000000)
 SELECT 1/lease_try('new' || :r, 'me', '1 ms')::int;
 SELECT 1/lease_try('own' || :client_id, 'me', '1 min')::int;
-SELECT 1/(lease_token('own' || :client_id, 'me') > 0)::int;
+SELECT 1/(coalesce(lease_token('own' || :client_id, 'me'), 0) > 0)::int;
 SELECT 1/lease_renew('own' || :client_id, 'me', '1 min')::int;
 SELECT 1/lease_release('own' || :client_id, 'me')::int;
 SELECT 1/(NOT lease_try('all', 'b', '1 min'))::int;
@@ -152,7 +152,7 @@ Lease::Node::pgbench_ok($node, '-T 2 -c 4 -j 2 -M prepared',
 	q{\set n random(1, 8)
 \set m random(1, 8)
 SELECT 1/lease_renew('p' || :n, 'a', '1 hour', :n)::int;
-SELECT 1/(lease_token('p' || :m, 'a') = :m)::int;
+SELECT 1/(coalesce(lease_token('p' || :m, 'a'), 0) = :m)::int;
 });
 
 Lease::Node::unhurt($node);
