@@ -26,7 +26,7 @@ for my $command ([qw(runs retired)], [qw(forget retired)], [qw(purge retired --o
 {
 	my $read = q{SELECT sum(pg_stat_get_tuples_returned(oid)) FROM pg_class WHERE relname LIKE 'dist_lock_run%'};
 	my $before = $session->must($read);
-	my ($status) = Lease::Ctl::run($node, @$command);
+	my ($status) = Lease::Ctl::run($node, @$command, { PGAPPNAME => 'leasectl' });
 	is($status, 0, "leasectl @$command succeeds");
 	$node->poll_query_until('postgres', q{SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name LIKE 'leasectl%'}) or die;
 	cmp_ok($session->must($read) - $before, '<', $runs / 2, 'and does not read the runs of other names');
