@@ -43,8 +43,8 @@ BEGIN
         RAISE duplicate_object USING MESSAGE = format('%s already exists', existing.object),
             DETAIL = format('All objects of lease need one owner, but this one belongs to role "%s", '
                             'and schema "lease_internal" to role "%s".', existing.owner, current_user),
-            HINT = format('If you have changed its owner, change it back, or transfer everything that role "%1$s" owns '
-                          'with REASSIGN OWNED BY %1$I TO %2$I.', current_user, existing.owner);
+            HINT = 'If you have changed its owner, change it back. To give all of lease a new owner, use REASSIGN OWNED, '
+                   'which also transfers the old owner''s databases and other objects.';
     ELSIF FOUND THEN
         RAISE duplicate_object USING MESSAGE = format('%s already exists', existing.object),
             HINT = 'Rename it, or put another schema first in "search_path". '

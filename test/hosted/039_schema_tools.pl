@@ -1,4 +1,4 @@
-# Leases stay safe after other tools have replaced the hash seed, revoked a system function, or changed the tables' owner.
+# Leases stay safe after other tools have replaced the hash seed, changed privileges, or changed the tables' owner.
 use strict;
 use warnings;
 use FindBin;
@@ -62,6 +62,20 @@ sub fences_ok
 fences_ok('new installation');
 replace_seed();
 fences_ok('new installation, replaced seed');
+$owner->must('CREATE OR REPLACE FUNCTION lease_internal.seed() RETURNS bigint IMMUTABLE RETURN 1234');
+$owner->must($script);
+fences_ok('seed of an older version, script repeated');
+replace_seed();
+fences_ok('seed of an older version, script repeated, replaced seed');
+
+my $privileges = 'SELECT object, privilege, role FROM lease_internal.rights() ORDER BY 1, 2, 3';
+my $initial = $owner->must($privileges);
+$owner->must(q{CALL lease_internal.admit('app'); CALL lease_internal.lock_down(); GRANT EXECUTE ON FUNCTION lease_break TO app});
+my $restricted = $owner->must($privileges);
+$owner->must("GRANT EXECUTE ON ALL ROUTINES IN SCHEMA lease_internal TO PUBLIC; $script");
+is($owner->must($privileges), $restricted, 'the script closes the internal routines, and keeps the effect of lock_down()');
+$owner->must("GRANT EXECUTE ON ALL ROUTINES IN SCHEMA public, lease_internal TO PUBLIC; $script");
+is($owner->must($privileges), $initial, 'if the public routines were opened too, it restores the initial privileges');
 
 for my $version (qw(1.8 1.9))
 {
@@ -91,10 +105,10 @@ $token = $app->must(q{CALL lease_acquire('held', 'a', '1 h')});
 $admin->must($admin->must(q{SELECT format('ALTER TABLE %I.%I OWNER TO "new owner";', schemaname, tablename) FROM pg_tables WHERE tableowner = 'tenant'}));
 is($owner->query($script), '42710', 'an upgrade refuses tables that have another owner than the functions');
 my $refusal = Lease::Hosted::script($node, 'postgres', 'lease-hosted', '-U', 'tenant');
-like($refusal, qr/All objects of lease need one owner/, 'it says why');
+like($refusal, qr/All objects of lease need one owner.*REASSIGN OWNED/s, 'it says why, and names the remedy');
 unlike($refusal, qr/rename/i, 'it does not advise renaming them');
-$admin->must($_) for $refusal =~ /(REASSIGN OWNED .*)\.$/m;
-is($owner->send($script)->answer->{message}, '', 'the suggested statement allows the upgrade');
+$admin->must('REASSIGN OWNED BY tenant TO "new owner"');
+is($owner->send($script)->answer->{message}, '', 'that remedy allows the upgrade');
 is($app->query(q{SELECT lease_token('held', 'a')}), $token, 'the holder has kept its lease');
 
 $admin->must('DROP TABLE dist_lock CASCADE; CREATE TABLE dist_lock (); ALTER TABLE dist_lock OWNER TO app');
