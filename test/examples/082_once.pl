@@ -35,7 +35,8 @@ is(outcomes(), 'failed: , failed: division by zero, succeeded', 'each start is o
 
 SKIP:
 {
-	skip 'pg_cron is not installed for PostgreSQL ' . $node->pg_version, 4 if !sql(q{SELECT 1 FROM pg_available_extensions WHERE name = 'pg_cron'});
+	my $server = 'PostgreSQL ' . $node->pg_version . (Lease::Node::has_assertions($node) ? ' with assertions' : '');
+	skip "pg_cron is not installed for $server", 4 if !sql(q{SELECT 1 FROM pg_available_extensions WHERE name = 'pg_cron'});
 	$node->append_conf('postgresql.conf', "shared_preload_libraries = 'pg_cron'\ncron.host = '${\ $node->host}'");
 	$node->restart;
 	sql(q{CREATE EXTENSION pg_cron; DELETE FROM dist_lock_run; TRUNCATE done; UPDATE divisor SET n = 0;

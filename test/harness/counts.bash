@@ -14,9 +14,9 @@ fail() {
     remarks+=("failed in $1: $2")
 }
 
-# skip COUNT WHERE REASON: counts checks that did not run. If CI is set, they fail unless allowed-skips has the reason.
+# skip COUNT WHERE REASON: counts checks that did not run. With CI=true, they fail unless allowed-skips has the reason.
 skip() {
-    if [ -n "${CI:-}" ] && ! grep -qE "$(grep '^[^#]' "$allowed_skips")" <<<"$3"; then
+    if [ "${CI:-false}" != false ] && ! grep -qE "$(grep '^[^#]' "$allowed_skips")" <<<"$3"; then
         fail "$2" "$3, and test/harness/allowed-skips does not let CI skip that"
     else
         skipped=$((skipped + $1))

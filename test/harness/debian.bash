@@ -18,7 +18,7 @@ in_namespaces() {
     local goal=$1 variables=$2 unshared
     if [ "$(id -u)" != 0 ]; then
         command -v sudo >/dev/null || die "To make a Debian in a folder takes root, or sudo."
-        exec sudo --preserve-env="$variables${variables:+,}LEASE_CACHE,LEASE_MIRROR,NO_INSTALL,TMPDIR" bash "$0"
+        exec sudo --preserve-env="$variables${variables:+,}CI,LEASE_CACHE,LEASE_MIRROR,NO_INSTALL,TMPDIR" bash "$0"
     fi
     if [ -z "${LEASE_DEBIAN_TMP:-}" ]; then
         "$repo/test/harness/deps" "$goal"

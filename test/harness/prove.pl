@@ -30,13 +30,18 @@ $SIG{TERM} = sub {
 };
 
 my %skips;    # the count for each "FILE: REASON"
+my %has_bailed_out;    # The exit status does not show that if it was a child of the test.
 
 sub read_line
 {
 	my ($file, $line) = @_;
 	# The parser does not look into subtests, whose assertions are indented.
 	$skips{"$file: $1"}++ if $line =~ /^(?: *ok\b.*?|1\.\.0) # skip\b *(.*)/i;
-	warn "$file: $line\n" if $line =~ /^Bail out!/;
+	if ($line =~ /^Bail out!/)
+	{
+		warn "$file: $line\n";
+		$has_bailed_out{$file} = 1;
+	}
 	return;
 }
 
@@ -56,7 +61,7 @@ my @bad;
 for my $name ($aggregate->descriptions)
 {
 	my ($parser) = $aggregate->parsers($name);
-	next unless $parser->has_problems;
+	next unless $parser->has_problems || $has_bailed_out{$name};
 	push @bad, "failed $name";
 	$failed += scalar($parser->failed) || 1;
 }

@@ -25,7 +25,6 @@ stays_away() {
 server_version='^PostgreSQL .* compiled by'
 ok 'make bench-runs' stays_away "$server_version" make bench-runs
 BENCH=several ok 'bench/run' stays_away "$server_version" bench/run
-ok 'bench/hosted' stays_away "$server_version" bench/hosted
 ok 'bench/fence' stays_away "$server_version" bench/fence
 ok "the harness of the libraries' tests" stays_away "$server_version" test/harness/beside-server psql -XAtc 'SELECT version()'
 ok 'no other benchmark chooses its server by PGHOST' diff <(grep -rl 'PGHOST:-' bench) - <<<bench/runs

@@ -12,6 +12,7 @@ perl_test some 'pass; SKIP: { skip "hammer is not installed", 2 }'
 perl_test whole 'plan skip_all => "it needs LONG=1"'
 perl_test nested 'subtest inner => sub { pass; SKIP: { skip "it needs LONG=1", 1 } }'
 perl_test bails 'pass; BAIL_OUT("the job does not start")'
+perl_test forks 'pass; fork or BAIL_OUT("the child fails"); wait'
 perl_test plain 'pass'
 
 # steps FILES...: runs each list of tests as a step, and prints the closing lines and the exit status.
@@ -36,6 +37,7 @@ skipped 1 in whole.pl: it needs LONG=1
 END
 ok 'a run that skips everything fails' grep -x '0 passed, 1 failed, 1 skipped: 1' <<<"$(steps whole.pl)"
 ok 'BAIL_OUT fails only its own file, and says why' grep -qz 'the job does not start.*2 passed, 1 failed: 1' <<<"$(steps 'bails.pl plain.pl')"
+ok 'it does so from a child process too' grep -x '1 passed, 1 failed: 1' <<<"$(steps forks.pl)"
 
 echo 'SELECT 6 * 7;' >test/sql/new.sql
 ok 'a new test names its expected file' grep ': expected/new.out is missing.*make accept REGRESS=new' <<<"$(make test REGRESS=new 2>&1)"

@@ -19,6 +19,7 @@ my $has_pgstattuple = $node->safe_psql('postgres',
 
 $node->safe_psql('postgres', 'CREATE EXTENSION pgstattuple')
   if $has_pgstattuple;
+SKIP: { skip 'pgstattuple is not installed, so dead tuples are not counted', 1 if !$has_pgstattuple }
 $node->safe_psql(
 	'postgres', q{
 	SELECT lease_try('held', 'a', '1 hour');

@@ -70,8 +70,9 @@ beside_calls('ALTER TABLE, VACUUM (TRUNCATE), CREATE INDEX', 4,
 beside_calls('REINDEX', 10, 'REINDEX TABLE dist_lock', 'REINDEX INDEX dist_lock_pkey');
 is(sql(q{SELECT lease_token('all', 'a') = token FROM dist_lock WHERE name = 'all'}),
 	't', 'the lease held all the while is still held');
-if (sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'amcheck'}))
+SKIP:
 {
+	skip 'amcheck is not installed', 1 if !sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'amcheck'});
 	sql('CREATE EXTENSION amcheck');
 	is( sql(q{SELECT count(*) FROM pg_index i, bt_index_parent_check(indexrelid, true)
 			WHERE indrelid = 'dist_lock'::regclass}),

@@ -35,19 +35,17 @@ sub _configure
 	return close($out) ? '' : "@command: $error";
 }
 
-sub _skip { plan skip_all => "this user cannot create namespaces with their own network: $_[0]" }
-
 $ENV{PATH} .= ":/usr/sbin:/sbin";    # of ip and nft, for ordinary users
 if (!defined $outside)
 {
 	my @own = qw(unshare --user --map-current-user --keep-caps --net --);
 	my $error = qx(@own true 2>&1);
-	_skip($error) if $?;
+	plan skip_all => "this user cannot create namespaces: $error" if $?;
 	$ENV{LEASE_NETWORK_OUTSIDE} = "$$ " . _namespace('self');
 	exec @own, $^X, $0 or die "unshare: $!";
 }
 my $error = _configure(qw(ip link set lo up)) || _configure('nft', 'add table inet machines; add chain inet machines silent { type filter hook input priority 0; }');
-_skip($error) if $error;
+plan skip_all => "could not set up the network namespace: $error" if $error;
 
 # Starts a server that these machines can reach.
 sub make_for_machines
