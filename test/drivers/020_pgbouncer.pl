@@ -84,7 +84,7 @@ sub client { return Lease::Session->connect($pooler, database => $_[0]) }
 		is($holder->got, $pool eq 'session' ? 't' : 'f',
 			"the holder's renewal, where the only connection of the $pool pool waits: " . ($pool eq 'session' ? 'in time' : 'too late'));
 		$look->must("SELECT lease_break('$pool pool')") if $pool eq 'session';
-		like($waiter->got, qr/^\d+$/, 'then it is the turn of who waited');
+		like($waiter->got, qr/^\d{16}$/, 'then it is the turn of who waited');
 		$waiter->quit;
 	}
 	$holder->quit;

@@ -76,7 +76,7 @@ $look->must('ALTER TABLE elsewhere RENAME TO events');
 	queued($look, 1);
 	$start = time;
 	$killed->{run}->kill_kill(grace => 0);
-	like($next->got(10), qr/^\d+$/, 'killed, with client_connection_check_interval: the next one has it');
+	like($next->got(10), qr/^\d{16}$/, 'killed, with client_connection_check_interval: the next one has it');
 	cmp_ok(time - $start, '<', 2, 'soon');
 	$start = time;
 	append_to_file("$file.short", $script =~ s/'1 h'/'200 ms'/r);

@@ -102,7 +102,7 @@ $look->must(q{SELECT lease_break('queue')});
 is($head->got =~ /^\d+$/ ? 'token' : 'none', 'token', 'the head of the queue gets its lease');
 $head->must(q{SELECT lease_release('queue', 'head')});
 acquire($session, 'queue', 'me', '1 min', '10 s');
-like($session->got, qr/^\d+$/, 'and then the session that met the errors');
+like($session->got, qr/^\d{16}$/, 'and then the session that met the errors');
 is($session->must(q{BEGIN; SELECT lease_fence('mine', lease_token('mine', 'me')); INSERT INTO fenced VALUES (1); COMMIT; SELECT count(*) FROM fenced}) =~ s/\s//gr, '1', 'behind the fence it writes');
 nothing_left($look, 'after the errors');
 

@@ -52,7 +52,7 @@ for my $form (qw(extension hosted))
 		$me->must("BEGIN; $end");
 		is($me->must(tries("$name,beside $name")), '{0,1}', "$form: a batch leaves a $name lease to the waiting session");
 		$me->must('COMMIT');
-		like($other->got, qr/^\d+$/, "$form: the waiting session gets the $name lease");
+		like($other->got, qr/^\d{16}$/, "$form: the waiting session gets the $name lease");
 	}
 
 	$me->must(tries('idle', '1 us'));

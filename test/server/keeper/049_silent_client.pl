@@ -83,7 +83,7 @@ sub keepalives
 	$local->quit;
 }
 
-like($waiting[3]->got(30), qr/^\d+$/, 'three waiting clients vanish: the next living one gets the lease');
+like($waiting[3]->got(30), qr/^\d{16}$/, 'three waiting clients vanish: the next living one gets the lease');
 cmp_ok(time - $start, '<', 3 * 2 + 3, sprintf 'after %.1f s', time - $start);
 is($look->must(q{SELECT grants FROM leases WHERE name = 'queue'}), 2, 'and none of them had it before');
 ok(eventually($look, "SELECT count(*) = 0 FROM pg_stat_activity WHERE pid = $waiting[4]{pid}", 20), 'a waiting client vanishes: it leaves the queue');
@@ -111,7 +111,7 @@ my $sleeps = sleeps_during($next,
 	sub {
 		$look->must(q{SELECT lease_release('queue', 'waiting 4')});
 		wakes_up($next, 'the release wakes a session whose client has been silent');
-		like($next->got, qr/^\d+$/, 'a client that answers gets the lease');
+		like($next->got, qr/^\d{16}$/, 'a client that answers gets the lease');
 	});
 # The server sleeps for 0.5 ms at a time until the client has answered. A regular keepalive would come after a second.
 cmp_ok($sleeps, '<', 500, 'the server probes the client immediately, and so sleeps only a few times');

@@ -42,7 +42,7 @@ disable_polling($sleeper);
 	ok(eventually($look, q{SELECT last_end = 'released' FROM dist_lock WHERE name = 'job'}, 20), 'a killed client wakes the keeper, which releases its lease')
 	  or enable_polling($sleeper);
 	wakes_up($waiter, 'the release by the keeper wakes the waiting session');
-	like($waiter->got(30), qr/^\d+$/, 'the waiting session gets the lease');
+	like($waiter->got(30), qr/^\d{16}$/, 'the waiting session gets the lease');
 	$waiter->must(q{SELECT lease_release('job', 'next')});
 	$waiter->quit;
 }

@@ -183,7 +183,7 @@ $log = new_log($node);
 	}
 	sleep 1.4;
 	is(join(' ', map { held($session, $_) ne '' } 'again', 'of another'), '1 1', 'dropped and made again: the next leases are kept, in the same session and in another');
-	is(scalar(keepers($session)), 1, 'by one keeper') if eventually($session, "SELECT count(*) <= 1 FROM $Lease::Keeper::keepers", 5);
+	ok(eventually($session, "SELECT count(*) = 1 FROM $Lease::Keeper::keepers"), 'by one keeper');
 	$other->quit;
 	ok(eventually($session, q{SELECT lease_token('of another', 'me') IS NULL}, 5), 'and released when their session ends');
 	log_is_quiet($node, $log, 'extension dropped and made again');

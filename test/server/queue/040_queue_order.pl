@@ -84,7 +84,7 @@ my @waiters = map { Lease::Session->connect($node) } 1 .. 20;
 	eventually($look, "SELECT wait_event_type = 'Extension' FROM pg_stat_activity WHERE pid = $waiters[2]{pid}") or die 'the third session does not move up';
 	$holder->must(q{SELECT lease_release('seen', 'holder')});
 	wakes_up($waiters[2], 'the release wakes the third session');
-	like($waiters[2]->got(10), qr/^\d+$/, 'the third session gets the lease');
+	like($waiters[2]->got(10), qr/^\d{16}$/, 'the third session gets the lease');
 	enable_polling($waiters[2]{pid});
 	is($look->must(q{SELECT owner FROM dist_lock WHERE name = 'seen'}), 'w2', 'it is the owner');
 	ok(!$waiters[3]->done, 'the fourth session waits');
@@ -156,7 +156,7 @@ my @waiters = map { Lease::Session->connect($node) } 1 .. 20;
 	$holder->must(q{SELECT lease_release('thousand', 'holder')});
 	never_sleeps($waiters[0], q{BEGIN; CALL lease_acquire('thousand', 'fresh', '1 h'); ROLLBACK}, 'the next session does not wait for those that have left');
 	acquire($waiters[0], 'thousand', 'fresh', '1 h');
-	like($waiters[0]->got, qr/^\d+$/, 'the next session gets the free lease');
+	like($waiters[0]->got, qr/^\d{16}$/, 'the next session gets the free lease');
 	is($look->must(q{SELECT lease_token('thousand', 'fresh') IS NOT NULL}), 't', 'and holds it');
 }
 
@@ -202,11 +202,11 @@ my @waiters = map { Lease::Session->connect($node) } 1 .. 20;
 	acquire($waiters[0], 'both', 'w');
 	asleep($look, $waiters[0]);
 	acquire($other, 'both', 'w', '1 h');
-	like($other->got(5), qr/^\d+$/, 'another database: the lease is available');
+	like($other->got(5), qr/^\d{16}$/, 'another database: the lease is available');
 	$other->must(q{SELECT lease_release('both', 'w')});
 	ok(!$waiters[0]->done(0.1), 'a release there does not end the wait here');
 	$holder->must(q{SELECT lease_release('both', 'holder')});
-	like($waiters[0]->got, qr/^\d+$/, 'a release here does');
+	like($waiters[0]->got, qr/^\d{16}$/, 'a release here does');
 	$other->quit;
 }
 

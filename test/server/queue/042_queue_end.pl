@@ -50,7 +50,7 @@ for my $what (sort keys %end)
 			is($one->insist('ROLLBACK'), '', "$what, $place: the session continues");
 			is($one->insist('SET statement_timeout = 0; SELECT 1'), '1', "$what, $place: with the next statement");
 			acquire($one, 'other', 'one', '1 min', '1 s');
-			like($one->got, qr/^\d+$/, "$what, $place: and takes another lease");
+			like($one->got, qr/^\d{16}$/, "$what, $place: and takes another lease");
 			is($one->must(q{SELECT lease_release('other', 'one')}), 't', "$what, $place: and releases it");
 		}
 		if ($place =~ /deep/)
@@ -98,7 +98,7 @@ for my $what (sort keys %end)
 			is($one->got, '', "$place, in a savepoint: waits again, until its time is up");
 			is_deeply($one->answer->{notices}, [], "$place, in a savepoint: without a notice");
 			acquire($one, 'free', 'one', '1 min');
-			like($one->got, qr/^\d+$/, "$place, in a savepoint: takes a free one");
+			like($one->got, qr/^\d{16}$/, "$place, in a savepoint: takes a free one");
 			$one->must('ROLLBACK TO s');
 		}
 		$one->must('COMMIT');
@@ -108,7 +108,7 @@ for my $what (sort keys %end)
 	queued($look, 2);
 	$look->must("SELECT pg_terminate_backend($before->{pid})");
 	$look->must(q{SELECT lease_release('held', 'x')});
-	like($one->got(10), qr/^\d+$/, 'and gets the lease in the end');
+	like($one->got(10), qr/^\d{16}$/, 'and gets the lease in the end');
 	$one->must(q{SELECT lease_release('held', 'one')});
 	nothing_left($look, 'again and again');
 }

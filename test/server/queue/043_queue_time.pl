@@ -113,7 +113,7 @@ for my $place ('head', 'deep in the queue')
 	sleep 0.3;
 	ok(!$waiter->done, 'without a limit, lock_timeout does not end the wait');
 	$keepers[1]->must('COMMIT');
-	like($waiter->got, qr/^\d+$/, 'the session gets the lease as soon as the row is free');
+	like($waiter->got, qr/^\d{16}$/, 'the session gets the lease as soon as the row is free');
 	$waiter->quit;
 }
 
@@ -141,7 +141,7 @@ $look->must(q{ROLLBACK PREPARED 'p'});
 	waiting($look, $waiter, q{CALL lease_acquire('shorter', 'me', '1 h')});
 	$look->must(q{SELECT lease_renew('shorter', 'x', '1 us')});
 	wakes_up($waiter, 'shortening a lease wakes its waiter');
-	like($waiter->got, qr/^\d+$/, 'the waiter gets the shortened lease');
+	like($waiter->got, qr/^\d{16}$/, 'the waiter gets the shortened lease');
 	$waiter->quit;
 }
 
@@ -152,7 +152,7 @@ $look->must(q{ROLLBACK PREPARED 'p'});
 	waiting($look, $waiter, q{CALL lease_acquire('manual', 'me', '1 h')});
 	$look->must(q{UPDATE dist_lock SET expiry = now() WHERE name = 'manual'});
 	ok($waiter->done(2.5), 'polling finds a manual change of the expiry within 2.5 s');
-	like($waiter->got, qr/^\d+$/, 'the waiter gets the changed lease');
+	like($waiter->got, qr/^\d{16}$/, 'the waiter gets the changed lease');
 	$waiter->quit;
 }
 

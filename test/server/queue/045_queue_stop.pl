@@ -39,7 +39,7 @@ sub as_before
 	nothing_left($look, $test);
 	is($look->must('SELECT count(*) FROM lease_waiters'), '0', "$test: no session waits");
 	acquire($look, 'fresh', 'me', '1 ms', '10 s');
-	like($look->got, qr/^\d+$/, "$test: a fresh one is granted");
+	like($look->got, qr/^\d{16}$/, "$test: a fresh one is granted");
 	return;
 }
 
@@ -58,7 +58,7 @@ sub as_before
 	is($all[0]->query('SELECT 1'), '1', 'the session continues');
 	$look->must('CREATE EXTENSION lease');
 	acquire($all[0], 'fresh', 'me');
-	like($all[0]->got, qr/^\d+$/, 'and uses the new one');
+	like($all[0]->got, qr/^\d{16}$/, 'and uses the new one');
 	$_->query('ROLLBACK') for @all;
 	nothing_left($look, 'DROP EXTENSION');
 	$_->quit for @all;

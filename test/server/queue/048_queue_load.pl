@@ -67,7 +67,7 @@ SKIP:
 	$node->wait_for_log(qr/process $head->{pid} still waiting/, $log);
 	sleep 0.2;    # more than the deadlock_timeout of the watcher
 	$user->must('COMMIT');
-	like($head->got, qr/^\d+$/, 'the lease comes with the commit');
+	like($head->got, qr/^\d{16}$/, 'the lease comes with the commit');
 	$watcher->got;
 	my $waits = log_of_waits($log);
 	like($waits, qr/process $head->{pid} still waiting for RowShareLock/, 'a wait for an open release is reported');
@@ -96,7 +96,7 @@ for my $kind ('xact_lock', 'lock')
 	$deep->must($kind eq 'lock' ? 'SELECT pg_advisory_unlock_all()' : 'ROLLBACK');
 	$user->got;
 	$user->must('COMMIT; SELECT pg_advisory_unlock_all()');
-	like($head->got, qr/^\d+$/, 'and the others go on');
+	like($head->got, qr/^\d{16}$/, 'and the others go on');
 	$head->must(q{SELECT lease_release('dead', 'head')});
 }
 

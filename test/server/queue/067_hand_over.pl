@@ -197,7 +197,7 @@ $old->must('ROLLBACK');
 	acquire($new, 'named', 'new', '1 h');
 	until_queued(2);
 	is($old->must(q{SELECT lease_hand_over('named', 'old', 'new')}), $ENV{HOSTED} ? 't' : 'f', 'a successor further back, without a time limit');
-	if ($ENV{HOSTED}) { like($new->got, qr/^\d+$/, 'polls, and so accepts') }
+	if ($ENV{HOSTED}) { like($new->got, qr/^\d{16}$/, 'polls, and so accepts') }
 	else { is(shown('named', 'owner') . '|' . cancel($new), 'old|57014', 'would sleep on, so the holder keeps the lease') }
 	cancel($other);
 }
@@ -236,7 +236,7 @@ else
 	like(PostgreSQL::Test::Utils::slurp_file($node->logfile), qr/cannot accept the hand-over of a lease: could not open/, 'a waiting session logs that');
 	is($old->query(q{SELECT lease_hand_over('removed', 'old')}), '58P01', 'a hand-over fails with the reason');
 	is($old->must(q{SELECT lease_release('removed', 'old')}), 't', 'the holder can still release the lease');
-	like($new->got, qr/^\d+$/, 'and the waiting session gets it');
+	like($new->got, qr/^\d{16}$/, 'and the waiting session gets it');
 }
 
 Lease::Node::unhurt($node);

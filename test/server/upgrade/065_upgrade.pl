@@ -112,7 +112,7 @@ is($look->must(q{SELECT has_function_privilege('regress_lease_job', 'lease_try(t
 my $renewed = $look->must(q{SELECT renewed_at FROM dist_lock WHERE name = 'bound'});
 ok(eventually($look, qq{SELECT renewed_at > '$renewed' AND takeovers = 0 FROM dist_lock WHERE name = 'bound'}, 10), 'the keeper continues to renew attached leases');
 $old->must(q{SELECT lease_release('held', 'me')});
-like($waiter->got, qr/^\d+$/, 'a session that waited before the update gets the lease after it');
+like($waiter->got, qr/^\d{16}$/, 'a session that waited before the update gets the lease after it');
 $waiter->must(q{SELECT lease_release('held', 'waiter')});
 $bound->quit;
 ok(eventually($look, q{SELECT state = 'free' AND last_end = 'released' FROM leases WHERE name = 'bound'}, 10), 'what was bound is released at the end of its session');
