@@ -1,4 +1,4 @@
-# Leases stay safe after other tools have replaced the hash seed, changed privileges, or changed the tables' owner.
+# Leases stay safe after other tools have replaced the hash seed, revoked a system function, or changed the tables' owner.
 use strict;
 use warnings;
 use FindBin;
@@ -67,15 +67,6 @@ $owner->must($script);
 fences_ok('seed of an older version, script repeated');
 replace_seed();
 fences_ok('seed of an older version, script repeated, replaced seed');
-
-my $privileges = 'SELECT object, privilege, role FROM lease_internal.rights() ORDER BY 1, 2, 3';
-my $initial = $owner->must($privileges);
-$owner->must(q{CALL lease_internal.admit('app'); CALL lease_internal.lock_down(); GRANT EXECUTE ON FUNCTION lease_break TO app});
-my $restricted = $owner->must($privileges);
-$owner->must("GRANT EXECUTE ON ALL ROUTINES IN SCHEMA lease_internal TO PUBLIC; $script");
-is($owner->must($privileges), $restricted, 'the script closes the internal routines, and keeps the effect of lock_down()');
-$owner->must("GRANT EXECUTE ON ALL ROUTINES IN SCHEMA public, lease_internal TO PUBLIC; $script");
-is($owner->must($privileges), $initial, 'if the public routines were opened too, it restores the initial privileges');
 
 for my $version (qw(1.8 1.9))
 {

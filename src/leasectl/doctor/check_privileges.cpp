@@ -148,7 +148,9 @@ void Examination::private_helpers() {
     for (const Row &row : probe(private_helpers_query))
         hint("rights", *row[0] + " may execute private routines in lease_internal, and so could "
                                  "run code as their owner; to fix this, as that owner: run the "
-                                 "current lease-hosted-plain.sql again");
+                                 "current lease-hosted-plain.sql again, which may reset all lease "
+                                 "privileges, and then repeat any admit(), lock_down(), GRANT and "
+                                 "REVOKE of your own");
 }
 
 void Examination::bypasses() {
