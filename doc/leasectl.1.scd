@@ -271,7 +271,7 @@ Behind a pooler, proxy or NAT, a waiting run occasionally opens a second connect
 
 If one connection hangs, *run* repeats the request on a new one, with two exceptions:
 
-- With *--owner*, a hanging acquisition exits with 69, because the lease might belong to another run.
+- With *--owner*, a hanging acquisition exits with 69, because a second attempt could not tell whether this run or another one with the same owner holds the lease.
 - With *--once* or *--once-per*, *run* waits 10 seconds for the server to record the start of the attempt. It repeats that request only if the lease is still valid, which needs a TTL above 10 seconds, and *--within* has not passed. If it gives up, the attempt may be used up although the command never ran, so *run* prints how to rerun the job.
 
 If a table lock blocks *ls*, *runs*, *waiters* or *doctor*, they name the blocking sessions on standard error. The first three keep waiting. *doctor* gives up after 10 seconds and reports the lock as a problem, or with *--conformance* exits with 69.
