@@ -59,10 +59,11 @@ $(OUT)/main.o: $(TOP)/META.json
 %.cpp: ;
 
 # No name may be divided at the end of a line, because users copy names. scdoc switches hyphenation off too
-# early: .TH switches it on again. A line may also end after "-", but not after "\-".
+# early: .TH switches it on again, and so does each paragraph in groff 1.24, unless the register HY is 0.
+# A line may also end after "-", but not after "\-", which only newer versions of scdoc write themselves.
 $(OUT)/leasectl.1: $(TOP)/doc/leasectl.1.scd $(OUT)/.flags
 	$(SCDOC) <$< >$@.tmp
-	sed -e '/^\.TH /{p;s/.*/.nh/;}' -e '/^\./b' -e '/^\\h/b' -e 's/-/\\-/g' $@.tmp >$@
+	sed -e '/^\.TH /{p;s/.*/.nh/p;s/.*/.nr HY 0/;}' -e '/^\./b' -e '/^\\h/b' -e 's/\\\{0,1\}-/\\-/g' $@.tmp >$@
 	@rm $@.tmp
 
 # Changed flags need a new build.

@@ -101,11 +101,12 @@ SKIP:
 	chomp(my ($bindir, $mandir) = map { scalar qx(pg_config --$_) } 'bindir', 'mandir');
 	my ($leasectl) = grep { -x "$_/leasectl" } split /:/, $ENV{PATH};
 	my $page = $leasectl =~ s/\Q$bindir\E$//r . "$mandir/man1/leasectl.1";
-	skip 'scdoc or nroff is not installed', 2 if !-e $page || !grep { -x "$_/nroff" } split /:/, $ENV{PATH};
+	skip 'scdoc or nroff is not installed', 3 if !-e $page || !grep { -x "$_/nroff" } split /:/, $ENV{PATH};
 	my $manual = join '', map { qx(nroff -c -man -rLL=${_}n '$page') } 60, 80, 100;
 	$manual =~ s/.\x08//g;
 	like($manual, qr/\b128 \+ n /, 'the manual page is formatted');
 	unlike($manual, qr/\w-\n/, 'and no line ends within a name');
+	like($manual, qr/\[--json\]/, 'and options appear as they are typed');
 }
 
 # Connection options, as for psql.
