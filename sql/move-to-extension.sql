@@ -19,9 +19,11 @@ SELECT DISTINCT nspowner::regrole AS owner, pronamespace::regnamespace AS schema
 \if :lacks_right
     GRANT CREATE ON SCHEMA :schema TO :owner;
 \endif
-SET LOCAL client_min_messages = error;
+SET LOCAL client_min_messages = warning;
 SET LOCAL ROLE :owner;
+SET LOCAL search_path = ''; -- the script would warn that it does not move to pg_catalog
 \ir lease-hosted-plain.sql
+SET LOCAL search_path = pg_catalog, pg_temp;
 RESET ROLE;
 \if :lacks_right
     REVOKE CREATE ON SCHEMA :schema FROM :owner;

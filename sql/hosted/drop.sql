@@ -5,6 +5,17 @@ SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL client_min_messages = warning;
 SET LOCAL citus.enable_ddl_propagation = off;
 
+-- If lease_internal was dropped, recreate the functions that find the remaining objects.
+SELECT to_regproc('lease_internal.public_routines') IS NULL AND EXISTS (
+           SELECT FROM pg_proc WHERE proname = 'lease_try' AND pg_get_userbyid(proowner) = current_user
+                                 AND 'search_path=lease_internal, pg_temp' = ANY (proconfig)) AS lacks_internals \gset
+\if :lacks_internals
+    DROP SCHEMA IF EXISTS lease_internal CASCADE;
+    CREATE SCHEMA lease_internal;
+    \ir names.sql
+    \ir objects.sql
+\endif
+
 -- Up to version 1.5, public_routines() and public_relations() compare only names, and so include the user's objects.
 SELECT to_regproc('lease_internal.public_objects') IS NULL
        AND NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'lease_hosted') AS needs_signatures \gset

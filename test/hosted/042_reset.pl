@@ -1,0 +1,113 @@
+# The script announces every reset of the privileges. Admitted roles keep their jobs, and no role gains a privilege.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Hosted;
+use Lease::Node;
+use Lease::Releases qw(need_sources);
+use Lease::Session;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+need_sources('1.3');
+delete $ENV{HOSTED};
+my $node = Lease::Node::make('reset');
+$node->safe_psql('postgres', join ';', map { "CREATE ROLE $_ LOGIN" } 'tenant', 'app', '"Team A"', 'guest');
+my ($database, $owner, $app);
+my $databases = 0;
+sub script { my ($name) = @_; return Lease::Hosted::script($node, $database, $name // 'lease-hosted', '-U', 'tenant') }
+
+sub new_database
+{
+	$database = 'case' . ++$databases;
+	$node->safe_psql('postgres', "CREATE DATABASE $database OWNER tenant");
+	($owner, $app) = map { Lease::Session->connect($node, database => $database, user => $_) } qw(tenant app);
+	return;
+}
+
+# Returns the dump of an installation that only the role app may use.
+sub dump_of
+{
+	my ($name) = @_;
+	new_database();
+	script($name);
+	$owner->must(q{CALL lease_internal.admit('app'); CALL lease_internal.lock_down()});
+	system_or_bail('pg_dump', '-Fc', '-f', $node->basedir . "/$database", $node->connstr($database));
+	return $node->basedir . "/$database";
+}
+
+sub restore
+{
+	my ($preparation, @arguments) = @_;
+	new_database();
+	$owner->must($preparation);
+	return system_or_bail('pg_restore', '-U', 'tenant', '-d', $node->connstr($database), @arguments);
+}
+
+# Returns what this role has been granted by name, with the grant options.
+sub grants_of
+{
+	my ($role) = @_;
+	return $owner->must(qq{SELECT o.object, a.privilege_type, a.is_grantable
+		FROM lease_internal.objects('public') AS o, aclexplode(o.acl) AS a WHERE a.grantee = to_regrole(quote_ident('$role')) ORDER BY 1, 2});
+}
+
+my $old_dump = dump_of('../build/1.3/sql/lease-hosted');
+my $dump = dump_of();
+my $admitted = grants_of('app');
+my @schemas = qw(-n public -n lease_internal);
+my $warning = qr/WARNING: +the privileges on the lease objects were reset.*HINT: +Repeat .*lock_down/s;
+
+restore('SELECT', '--no-acl', $dump);
+$owner->must('REVOKE EXECUTE ON ALL ROUTINES IN SCHEMA public, lease_internal FROM PUBLIC');
+like(script(), $warning, 'the script announces that it undoes a REVOKE');
+is(script(), '', 'the next run resets nothing');
+
+restore('CREATE SCHEMA lease_internal', @schemas, $dump);
+like(script(), $warning, 'the script announces the reset after a restore of single schemas');
+
+restore('SELECT', '--no-acl', $dump);
+$owner->must('DROP TABLE dist_lock CASCADE');
+like(script(), $warning, 'the script resets the privileges if dist_lock was dropped too');
+is($app->query(q{SELECT lease_break('job')}), '42501', 'so no other role may break leases');
+
+$node->safe_psql('postgres', 'CREATE ROLE anon; CREATE ROLE visitors ROLE anon');
+my $admit = q{CALL lease_internal.admit('app')};
+for my $case ([ 'without privileges', $admit, '--no-acl', $dump ], [ 'of version 1.3', $admit, '--no-acl', $old_dump ],
+	[ 'of single schemas', 'SELECT', @schemas, $dump ])
+{
+	my ($kind, $admission, @arguments) = @$case;
+	restore($arguments[0] eq '-n' ? 'CREATE SCHEMA lease_internal' : 'SELECT', @arguments);
+	$owner->must($admission);
+	$app->must(q{SELECT lease_try('job', 'a', '1 h')});
+	my $output = script();
+	like($output, $warning, "restore $kind: the script announces the reset");
+	like($output, qr/remain admitted: app\./, "restore $kind: it names the admitted role");
+	unlike($output, qr/only role/, "restore $kind: it does not claim that only the owner has access");
+	is($app->query(q{SELECT lease_renew('job', 'a', '1 h'), lease_run_start('job', 'a', 'key')}), 't|1', "restore $kind: the job keeps its lease");
+	is(grants_of('app'), $admitted, "restore $kind: its role has what admit() gives");
+}
+
+restore('ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO guest; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO guest', '--no-acl', $dump);
+like(script(), qr/NOTICE: +only role "tenant"/, 'if no role was admitted, the script says that only the owner has access');
+is(grants_of('guest'), '', 'default privileges do not count as an admission');
+
+restore('SELECT', '--no-acl', $dump);
+$owner->must("CALL lease_internal.admit('$_')") for 'app', 'Team A', 'anon', 'visitors', 'public';
+$owner->must(q{GRANT ALL ON ALL ROUTINES IN SCHEMA public, lease_internal TO app WITH GRANT OPTION;
+	GRANT ALL ON ALL TABLES IN SCHEMA public, lease_internal TO app WITH GRANT OPTION; GRANT CREATE ON SCHEMA lease_internal TO app;
+	REVOKE SELECT ON leases FROM "Team A"});
+$app->must('GRANT EXECUTE ON FUNCTION lease_break TO guest');
+my $restricted = grants_of('Team A');
+like(script(), qr/remain admitted: (?:"Team A", app|app, "Team A")\./, 'the script names each role that stays admitted');
+is(grants_of('app'), $admitted, 'an admitted role loses all further privileges and its grant options');
+is(grants_of('guest'), '', 'what it had passed on is revoked');
+is(grants_of('Team A'), $restricted, 'a privilege that was revoked from an admitted role does not return');
+is($owner->must(q{SELECT count(*) FROM lease_internal.rights() WHERE grantee = 0 OR pg_has_role('anon', grantee, 'USAGE')}), 0,
+	'a web API role keeps nothing, even through PUBLIC or a group');
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();
