@@ -18,6 +18,7 @@ my $node = Lease::Node::make('dropped');
 $node->safe_psql('postgres', 'CREATE ROLE tenant LOGIN; CREATE ROLE app LOGIN; CREATE ROLE guest');
 my ($database, $owner, $app, $token);
 my $databases = 0;
+my $own_schema = slurp_file("$Lease::Hosted::top/examples/setup/own-schema.sql");
 sub script { my ($name, @options) = @_; return Lease::Hosted::script($node, $database, $name, '-U', 'tenant', @options) }
 sub connect_as { my ($role) = @_; return Lease::Session->connect($node, database => $database, user => $role, search_path => 'lease') }
 sub install { my ($name) = @_; return script($name // 'lease-hosted', '-qc', 'SET search_path = lease') }
@@ -31,7 +32,7 @@ sub install_and_drop
 	$database = 'case' . ++$databases;
 	$node->safe_psql('postgres', "CREATE DATABASE $database OWNER tenant");
 	($owner, $app) = map { connect_as($_) } qw(tenant app);
-	$owner->must('CREATE SCHEMA lease; GRANT USAGE ON SCHEMA lease TO PUBLIC');
+	$owner->must($own_schema);
 	my $output = install($version eq 'current' ? () : "../build/$version/sql/lease-hosted");
 	die $output if $output;
 	$owner->must(q{CREATE TABLE public.report (); INSERT INTO dist_lock (name, token) VALUES ('job', 4e18);
@@ -105,7 +106,7 @@ token_rises('without the public tables');
 calls_work('without the public tables');
 
 install_and_drop('current', 'SCHEMA lease');
-$owner->must('CREATE SCHEMA lease; GRANT USAGE ON SCHEMA lease TO PUBLIC');
+$owner->must($own_schema);
 is(announced(install()), 'dist_lock, dist_lock_run, lease_fenced, privileges', 'with the schema, the triggers and privileges are lost too');
 token_rises('without the schema');
 calls_work('without the schema');
@@ -144,6 +145,7 @@ for my $case ([ current => 'TABLE dist_lock_note' ], (map { [ current => "TABLE 
 	calls_work($situation);
 }
 
+# The manual answers this refusal with examples/hosted/reinstall.sql.
 my $refusal = qr/ERROR: +lease already exists in schema lease.*HINT: +Schema "lease_internal" may have been dropped.*status 3$/s;
 for my $version (qw(current 1.2))
 {
