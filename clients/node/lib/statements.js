@@ -1,6 +1,6 @@
 // The library's SQL.
 // Invariant: no statement depends on search_path or leaves a setting behind, and all values are parameters. No
-// statement returns void, which Prisma cannot read.
+// statement returns void, which Prisma cannot read. String literals contain neither `$` nor `"`.
 'use strict';
 const { NOWAIT_LOCK_TIMEOUT } = require('./timeouts.js');
 
@@ -70,6 +70,27 @@ const element = (text) => (text === null ? 'NULL' : `"${escaped(String(text))}"`
 
 /** @param {(string | null)[]} texts Formats an array literal, much faster than pg would. */
 const array = (texts) => `{${texts.map(element)}}`;
+
+/**
+ * Splits a statement at $1, $2 and so on. Returns the text around them, and for each one the index of its value.
+ * Quoted identifiers are skipped, because the name of the schema can contain anything.
+ *
+ * @param {string} text
+ */
+function splitAtParameters(text) {
+  const fragments = [];
+  const indexes = [];
+  let start = 0;
+  for (const match of text.matchAll(/"[^"]*"|\$(\d+)/g)) {
+    const [token, number] = match;
+    if (number === undefined) continue;
+    fragments.push(text.slice(start, match.index));
+    indexes.push(Number(number) - 1);
+    start = match.index + token.length;
+  }
+  fragments.push(text.slice(start));
+  return { fragments, indexes };
+}
 
 /**
  * Returns a table whose columns are the arrays $1, $2 and so on.
@@ -188,4 +209,12 @@ function statementsOf(schema, functions) {
 /** A placeholder until a session has found the schema. */
 const NO_SERVER = statementsOf('public', []);
 
-module.exports = { FIND_SCHEMA, HAS_SPARE_CONNECTIONS, IN_TRANSACTION, NO_SERVER, array, statementsOf };
+module.exports = {
+  FIND_SCHEMA,
+  HAS_SPARE_CONNECTIONS,
+  IN_TRANSACTION,
+  NO_SERVER,
+  array,
+  splitAtParameters,
+  statementsOf,
+};

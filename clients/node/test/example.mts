@@ -7,6 +7,8 @@ import type { DataSource } from 'typeorm';
 import { type Lease, Leases, Lost, NotAcquired, type Options } from 'pg-lease';
 import { freeAll, lose } from 'pg-lease/testing';
 
+import { prisma8Of } from './prisma8.mjs';
+
 const pool = new pg.Pool();
 const leases = new Leases({ connectionString: process.env.DATABASE_URL, log: (line: string) => console.error(line) });
 const options: Options = { ttl: 10_000, wait: Infinity, signal: AbortSignal.timeout(60_000) };
@@ -40,12 +42,21 @@ console.log((await leases.releaseAll('node-b')) satisfies string[]);
 await leases.end();
 
 declare const knex: Knex, drizzle: NodePgDatabase, typeorm: DataSource;
+const prisma8 = prisma8Of(pool);
 await new Leases(pool, { waits: 4 }).run(new Set(['invoices']), async (lease) => {
   await knex.transaction((transaction) => lease.fence(transaction));
   await drizzle.transaction((transaction) => lease.fence(transaction));
   await typeorm.transaction((manager) => lease.finish(manager));
   await lease.fence(typeorm.createQueryRunner());
-  for (const db of [knex, drizzle, typeorm]) await lease.setNote(db, 'done');
+  await prisma8.transaction(async (transaction) => {
+    await lease.fence(transaction);
+    await lease.setNote(transaction, 'done');
+    await lease.finish(transaction);
+  });
+  for (const db of [knex, drizzle, typeorm, prisma8]) await lease.setNote(db, 'done');
+  await lease.handOver(prisma8);
+  // @ts-expect-error: no transaction
+  await lease.fence(prisma8);
   // @ts-expect-error: no transaction
   await lease.fence(typeorm);
   await lease.release();

@@ -15,6 +15,7 @@ import { Leases, Lost } from 'pg-lease';
 import { lose } from 'pg-lease/testing';
 
 import { bill } from '../examples/daily.mjs';
+import { prisma8Of } from './prisma8.mjs';
 import {
   breakLease,
   database,
@@ -43,6 +44,8 @@ const node = (...words) =>
 node('node_modules/prisma/build/index.js', 'generate', '--schema=test/schema.prisma');
 const { PrismaClient } = await import('@prisma/client');
 const prisma = new PrismaClient({ adapter: new PrismaPg({ database }) });
+const prisma8 = prisma8Of(pool);
+const prisma8WithCursors = prisma8Of(pool, { cursor: {} });
 const knex = makeKnex({ client: 'pg', connection: { database } });
 const orm = drizzle(pool);
 const typeorm = await new DataSource({ type: 'postgres', database }).initialize();
@@ -51,6 +54,7 @@ after(() => Promise.all([knex.destroy(), typeorm.destroy(), prisma.$disconnect()
 
 const wrap = (client) => ({ query: (text, values) => client.query(text, values) });
 const query = (client, text) => client.query(text);
+const executePrisma8 = (client, text) => client.execute(client.raw.sql([text]).affectedCount().build());
 
 async function inTransaction(from, action) {
   const client = await from.connect();
@@ -67,7 +71,9 @@ const frameworks = {
   Knex: [knex, (action) => knex.transaction(action), (client, text) => client.raw(text)],
   Drizzle: [orm, (action) => orm.transaction(action), (client, text) => client.execute(text)],
   TypeORM: [typeorm, (action) => typeorm.transaction(action), query],
-  Prisma: [prisma, (action) => prisma.$transaction(action), (client, text) => client.$executeRawUnsafe(text)],
+  'Prisma 7': [prisma, (action) => prisma.$transaction(action), (client, text) => client.$executeRawUnsafe(text)],
+  'Prisma 8': [prisma8, (action) => prisma8.transaction(action), executePrisma8],
+  'Prisma 8 with cursors': [prisma8WithCursors, (action) => prisma8WithCursors.transaction(action), executePrisma8],
   'pg 8.8': [oldPool, (action) => inTransaction(oldPool, action), query],
   'a wrapper of pg': [wrap(pool), (action) => inTransaction(pool, (client) => action(wrap(client))), query],
 };
@@ -188,7 +194,7 @@ test('a connection or request that ends is a Lost only after a loss, and keeps i
 });
 
 test('an ORM or a client is not mistaken for settings', () => {
-  for (const wrong of [knex, orm, typeorm, prisma, db, Promise.resolve({})])
+  for (const wrong of [knex, orm, typeorm, prisma, prisma8, db, Promise.resolve({})])
     assert.throws(() => new Leases(wrong), TypeError);
 });
 
