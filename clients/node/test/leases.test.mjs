@@ -138,6 +138,23 @@ test('the signal of the caller', async () => {
   await assert.rejects(leases.run('signal', { signal: stop }, fail), /^TypeError: signal must be an AbortSignal/);
 });
 
+test("after the caller's signal is aborted, fence(), finish() and setNote() reject, but handOver() works", async () => {
+  const stop = new AbortController();
+  const isStopped = (error) => error === stop.signal.reason;
+  const ran = await leases.run('stopped', { once: 'key', signal: stop.signal }, async (lease) => {
+    stop.abort();
+    for (const call of ['fence', 'finish']) {
+      await db.query('BEGIN');
+      await assert.rejects(lease[call](db), isStopped);
+      await db.query('COMMIT');
+    }
+    await assert.rejects(lease.setNote(db, 'note'), isStopped);
+    assert.equal(await lease.handOver(db, 'next'), true);
+  });
+  assert.equal(ran, true);
+  assert.notEqual(await sql("SELECT state FROM lease_runs WHERE name = 'stopped'"), 'succeeded');
+});
+
 test('a signal that was aborted before the call takes no lease', async () => {
   await leases.run('connected', {}, () => {});
   for (const wait of [0, Infinity])
