@@ -22,6 +22,8 @@ Client::Client(ConnectionOptions &options, bool needs_functions)
 }
 
 void Client::connect() {
+    if (is_connected())
+        return;
     session_.open();
     for (;;) {
         if (const std::optional<Response> response = session_.advance()) {
@@ -37,8 +39,7 @@ void Client::connect() {
 
 Response Client::exec(const std::string &sql, const std::vector<Value> &parameters, Usec deadline,
                       Usec cancel_at) {
-    if (!is_connected())
-        connect();
+    connect();
     session_.send({sql, parameters}, deadline);
     for (;;) {
         handle_signals();

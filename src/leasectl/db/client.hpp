@@ -23,7 +23,7 @@ public:
     void cancel_by_signals() { signals_.emplace(); }
 
     // Both throw RequestError, which has the exit status.
-    void connect();
+    void connect(); // does nothing if the session is open
     std::vector<Row> query(const std::string &sql, const std::vector<Value> &parameters = {},
                            Usec deadline = never);
 
