@@ -57,7 +57,7 @@ $healthy{untracked} = waiter('untracked', $proxy->{port}, PGOPTIONS => '-c track
 # session of one run, and grants the lease to the session of the other.
 my $has_pooler = grep { -x "$_/pgbouncer" } split /:/, $ENV{PATH};
 my ($nat, $nat_port) = Lease::Relay::start($node);
-my ($pooler, %pooled);
+my ($pooler, %pooled, $full_pooler, $unchecked);
 if ($has_pooler)
 {
 	$pooler = Lease::Pooler->start($node, transaction => 5, relay => $nat_port);
@@ -71,6 +71,10 @@ if ($has_pooler)
 	kill USR2 => $nat;
 	sql(q{SELECT pg_terminate_backend(pid) FROM lease_waiters WHERE name = 'forgotten'});
 	sql(q{SELECT lease_release('unheard', 'other')});
+
+	# This waiter occupies the only server connection of its pooler, so its check times out.
+	$full_pooler = Lease::Pooler->start($node, transaction => 1);
+	$unchecked = waiter('unchecked', $full_pooler->port, PGDATABASE => 'transaction');
 }
 my $fell_silent = time;
 
@@ -103,10 +107,11 @@ is($slow->status, 0, 'a slow answer to the first query does not cost the job');
 
 is($frozen->status, 76, 'a server that is silent from the first renewal on: status 76');
 like($frozen->err, qr/^leasectl: no renewal succeeded, \d+ attempts? got no response\n\z/m, 'and no figures about renewals');
+unlike($frozen->err, qr/pooler/, 'a TCP proxy gets no advice about poolers');
 
 SKIP:
 {
-	skip 'pgbouncer is not installed', 6 if !$has_pooler;
+	skip 'pgbouncer is not installed', 8 if !$has_pooler;
 	ok($node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM lease_waiters WHERE name = 'forgotten'}),
 		'behind a pooler: a run whose session is lost waits in a new one');
 	sql(q{SELECT lease_release('forgotten', 'other')});
@@ -117,9 +122,17 @@ SKIP:
 	}
 	cmp_ok(time - $fell_silent, '<', 60, 'within a minute');
 	$pooler->stop;
+
+	Lease::Ctl::wait_for(sub { $unchecked->err }, 60);
+	is($unchecked->err, "leasectl: retrying: the proxy or the pooler does not respond, and may be paused or full\n",
+		'behind a full pooler, a waiter does not claim that the connection is lost');
+	sql(q{SELECT lease_release('unchecked', 'other')});
+	is($unchecked->status, 0, 'and it still gets the lease');
+	$full_pooler->stop;
 }
 
 is($stalled{$_}->status(60), 0, "behind a proxy, $_: the run gets the lease") for sort keys %stalled;
+like($stalled{stalled}->err, qr/the proxy or the pooler has lost the connection to the server/, 'a waiter reports a connection that is really lost');
 for my $name (qw(role untracked))
 {
 	my $sessions = "SELECT count(*) FROM pg_stat_activity WHERE application_name = '$name'";

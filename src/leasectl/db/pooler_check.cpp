@@ -36,19 +36,22 @@ void PoolerCheck::stop() {
     check_at_ = never;
 }
 
-bool PoolerCheck::is_lost() {
+std::optional<std::string> PoolerCheck::advance() {
     const std::optional<Response> response = session_.advance();
     const Usec now = boot_now();
     if (response) {
         session_.close();
         check_at_ = now + pooler_check_interval;
-        return response->timed_out_after > 0 || (response->ok && !response->is_true());
+        if (response->timed_out_after > 0)
+            return "the proxy or the pooler does not respond, and may be paused or full";
+        if (response->ok && !response->is_true())
+            return "the proxy or the pooler has lost the connection to the server";
     }
     if (session_.state() == Session::State::closed && now >= check_at_)
         session_.open();
     if (session_.state() == Session::State::idle)
         session_.send({query, {marker_}}, now + response_timeout);
-    return false;
+    return std::nullopt;
 }
 
 Usec PoolerCheck::next() const {

@@ -15,10 +15,10 @@ public:
     std::string start();
     void stop();
 
-    // Does the work that is due, and never blocks. Returns true if the server does not run the
-    // statement or does not respond. A failure to connect does not show that the first connection
-    // is lost.
-    bool is_lost();
+    // Does the work that is due, and never blocks. Returns the reason to give up the statement if
+    // the server does not run it, or if the check times out. A failure to connect does not show
+    // that the first connection is lost.
+    std::optional<std::string> advance();
 
     // The descriptor and the time to wait for before the next call.
     pollfd poll_fd() const { return session_.poll_fd(); }

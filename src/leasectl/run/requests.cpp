@@ -84,9 +84,10 @@ Response Requests::exec(const Statement &statement, Usec timeout) {
         sleep_until(std::min({session_.deadline(), pooler_check_.next(), give_up_at_}));
         handle_signals();
         response = session_.advance();
-        if (!response && pooler_check_.is_lost())
-            response =
-                session_.give_up("the proxy or the pooler has lost the connection to the server");
+        if (response)
+            break;
+        if (const std::optional<std::string> reason = pooler_check_.advance())
+            response = session_.give_up(*reason);
     }
     if (response->disconnected && lost_at_ < until_)
         lost_at_ = boot_now();
