@@ -17,9 +17,12 @@ $SIG{HUP} = 'DEFAULT';
 # start($node, argument, ...): leasectl in a process group of its own. A hash
 # as the last argument sets variables of its environment. Its key `stderr` is a
 # handle that replaces the file for messages.
-sub start
+sub start { my ($node, @args) = @_; return start_program($node, 'leasectl', @args) }
+
+# Does the same for another program, such as a shell that calls leasectl.
+sub start_program
 {
-	my ($node, @args) = @_;
+	my ($node, $program, @args) = @_;
 	my %env = (
 		PGHOST     => $node->host,
 		PGPORT     => $node->port,
@@ -41,7 +44,7 @@ sub start
 		POSIX::close($_) for 3 .. 1023;
 		open STDIN, '<', '/dev/null' or die $!;
 		open STDOUT, '>', "$base.out" or die $!;
-		exec 'leasectl', @args or POSIX::_exit(99);
+		exec $program, @args or POSIX::_exit(99);
 	}
 	setpgid($self->{pid}, $self->{pid});
 	return bless $self;

@@ -6,6 +6,7 @@ use strict;
 use warnings;
 
 use IO::Socket::UNIX;
+use Lease::Session;
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Time::HiRes qw(sleep);
@@ -20,7 +21,7 @@ sub start
 	my $server = $relay ? "host=127.0.0.1 port=$relay" : sprintf 'host=%s port=%s', $node->host, $node->port;
 	my $port = PostgreSQL::Test::Cluster::get_free_port();
 	my $base = $node->basedir . "/pgbouncer.$port";
-	my $self = bless { host => $node->host, port => $port }, $class;
+	my $self = bless { host => $node->host, port => $port, base => $base }, $class;
 	my $user = delete $size{user} // getpwuid $>;
 	my $database = delete $size{database} // 'postgres';
 	my $settings = delete $size{settings} // '';
@@ -38,8 +39,14 @@ logfile = $base.log
 pidfile = $base.pid
 $settings
 SETTINGS
+	return $self->_launch;
+}
+
+sub _launch
+{
+	my ($self) = @_;
 	my $out = '';
-	$self->{run} = IPC::Run::start([ 'pgbouncer', '-q', "$base.ini" ], '<', \undef, '>&', \$out);
+	$self->{run} = IPC::Run::start([ 'pgbouncer', '-q', "$self->{base}.ini" ], '<', \undef, '>&', \$out);
 	for (1 .. 500)
 	{
 		return $self if IO::Socket::UNIX->new("$self->{host}/.s.PGSQL.$self->{port}");    # the file is there before it listens
@@ -51,6 +58,18 @@ SETTINGS
 
 sub host { return $_[0]{host} }
 sub port { return $_[0]{port} }
+
+# Returns a session of the admin console, for commands such as PAUSE and RESUME.
+sub console { my ($self) = @_; return Lease::Session->connect($self, database => 'pgbouncer', user => 'pgbouncer') }
+
+# Restarts it as systemd does. After INT, it exits only when the running transactions have finished.
+sub restart
+{
+	my ($self) = @_;
+	$self->{run}->signal('INT');
+	$self->{run}->finish;
+	return $self->_launch;
+}
 
 sub stop
 {

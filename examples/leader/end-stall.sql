@@ -1,0 +1,1 @@
+SELECT pg_cancel_backend(pid) FROM lease_waiters WHERE kind = 'acquire';
