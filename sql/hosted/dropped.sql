@@ -41,7 +41,8 @@ BEGIN
         ) AS loss (object, is_dropped, detail) WHERE is_dropped
     LOOP
         RAISE WARNING '% was dropped, and is being created again', missing USING DETAIL = consequence,
-            HINT = 'Unless you have reset this database on purpose, see "Repair dropped objects" in doc/hosted.md.';
+            HINT = 'Unless you have reset this database on purpose, check your fence triggers, '
+                   'and see "Repair dropped objects" in doc/hosted.md.';
     END LOOP;
 
     -- Test databases are reset by dropping dist_lock, so install again, with tokens that continue from the old ones.
