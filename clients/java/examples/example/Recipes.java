@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.concurrent.locks.Lock;
 import javax.sql.DataSource;
 import pg_lease.Lease;
+import pg_lease.LeaseSettings;
 import pg_lease.Leases;
 import pg_lease.Lost;
 
@@ -63,6 +64,11 @@ public final class Recipes {
         Lost.behind(error).orElseThrow(() -> error); // after a loss, queue again
       }
     }
+  }
+
+  /** Connects for leader election behind a transaction pooler, where standbys have to poll. */
+  public static Leases connectBehindPooler(DataSource pool) {
+    return new Leases(pool, new LeaseSettings().waits(0));
   }
 
   /** Goes on leading until a successor waits, as a rolling deployment needs. */

@@ -2,6 +2,7 @@ package pg_lease;
 
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -99,6 +100,17 @@ final class ExamplesTest extends Fixture {
     Future<Lease> next = Background.start(() -> leases.acquire("scheduler", TTL));
     Recipes.stepDown(old, db, Lease::check);
     assertTrue(next.get().token() > old.token());
+    old.release();
+    next.get().release();
+  }
+
+  @Test
+  void standbyForPoolerLeadsWithoutJoiningTheQueue() throws Exception {
+    Leases standby = closing(Recipes.connectBehindPooler(pool(4)));
+    Lease old = leases.acquire("pooled", TTL);
+    final Future<Lease> next = Background.start(() -> standby.acquire("pooled", TTL));
+    assertThrows(NotAcquired.class, () -> standby.acquire("pooled", TTL, Duration.ofSeconds(1)));
+    assertFalse(old.handOver(closing(connect())));
     old.release();
     next.get().release();
   }
