@@ -1,5 +1,6 @@
 package example;
 
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
@@ -11,6 +12,12 @@ import reactor.core.scheduler.Schedulers;
 /** Leases in Reactor, where requests share threads and so cannot use a Lock. */
 public final class ReactiveRecipes {
   private ReactiveRecipes() {
+  }
+
+  /** Runs a reactive job on one machine. Without block(), nothing would subscribe to the job. */
+  public static boolean runReport(Leases leases, Mono<?> report)
+      throws SQLException, InterruptedException {
+    return leases.run("nightly-report", Duration.ofSeconds(30), lease -> report.block());
   }
 
   /** Holds the lease of an order until the work completes, fails or is cancelled. */

@@ -15,6 +15,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.Test;
 import reactor.core.Disposable;
 import reactor.core.publisher.Flux;
@@ -34,6 +35,15 @@ final class ExamplesTest extends Fixture {
     Recipes.lockOrder(leases, 17,
         () -> assertEquals("held", assertDoesNotThrow(() -> state("order-17"))));
     assertEquals("free", state("order-17"));
+  }
+
+  @Test
+  void reactiveJobFinishesWhileItsLeaseIsHeld() throws Exception {
+    AtomicReference<Object> lastState = new AtomicReference<>();
+    Mono<Object> report = Mono.fromCallable(() -> state("nightly-report"))
+        .delaySubscription(Duration.ofMillis(50)).doOnNext(lastState::set);
+    assertTrue(ReactiveRecipes.runReport(leases, report));
+    assertEquals("held", lastState.get());
   }
 
   @Test
