@@ -83,24 +83,17 @@ sub used_connections
 sub use_pooler
 {
 	my ($self, $size) = @_;
-	$self->{pooler} = Lease::Pooler->start($self->{node}, transaction => $size, database => $self->{database},
-		settings => 'admin_users = ' . $self->sql('SELECT current_user'));
-	$self->{console} = Lease::Session->connect($self->{pooler}, database => 'pgbouncer');
+	$self->{pooler} = Lease::Pooler->start($self->{node}, transaction => $size, database => $self->{database});
+	$self->{console} = $self->{pooler}->console;
 	$self->{pool_size} = $size;
 	return;
 }
 
-# Restarts pgbouncer as systemctl does: with INT, after which it lets the running statements finish.
 sub restart_pooler
 {
 	my ($self) = @_;
-	my $process = $self->{pooler}{run};
-	$process->signal('INT');
-	$self->wait_until(sub { $process->pump_nb; !$process->pumpable }, 'the pooler exits');
-	$process->finish;
-	$process->start;
-	my $reconnect = sub { $self->{console} = Lease::Session->connect($self->{pooler}, database => 'pgbouncer') };
-	return $self->wait_until(sub { eval { $reconnect->() } }, 'the pooler accepts clients');
+	$self->{console} = $self->{pooler}->restart->console;
+	return;
 }
 
 # Returns the answers of all server connections of the pooler.
