@@ -4,7 +4,9 @@
 DECLARE
     lacks_lease_row CONSTANT boolean := to_regclass('lease_internal.lease_row') IS NULL;
     missing pg_catalog.text;
-    consequence pg_catalog.text;
+    rebuild_loses CONSTANT pg_catalog.text := 'The settings "max_ttl" and "recovery_grace" are lost, '
+        'and so are any grants or objects of yours that depend on schema "lease_internal".';
+    loss record;
 BEGIN
     -- Only a first installation creates these objects, because the leases in dist_lock and the open fences rely on them.
     -- A view stands for its table, with which it is dropped.
@@ -20,17 +22,18 @@ BEGIN
            ) AS part (description, since, oid)
      WHERE oid IS NULL AND installed >= since::integer[];
     IF missing IS NOT NULL AND NOT lacks_lease_row THEN
-        RAISE object_not_in_prerequisite_state USING MESSAGE = 'objects of lease were dropped: ' || missing,
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = 'parts of the lease installation were dropped: ' || missing,
             HINT = 'Stop the jobs, run DROP VIEW lease_internal.lease_row CASCADE, and run this script again. '
                    'That keeps the leases and runs, but not the settings. See "Repair dropped objects" in doc/hosted.md.';
     END IF;
 
-    FOR missing, consequence IN
-        SELECT object, detail FROM (VALUES
+    FOR loss IN
+        SELECT * FROM (VALUES
             ('table "dist_lock"', lacks_lease_row AND to_regproc('lease_internal.home') IS NULL,
-             'All leases, pauses and notes are lost, and so are the settings "max_ttl" and "recovery_grace".'),
+             'All leases, pauses and notes are lost. ' || rebuild_loses),
             ('view "lease_internal.lease_row"', lacks_lease_row AND to_regproc('lease_internal.home') IS NOT NULL,
-             'The settings "max_ttl" and "recovery_grace" are lost.'),
+             rebuild_loses),
             ('table "dist_lock_run"', installed >= '{1,2}' AND 'dist_lock_run' <> ALL (old_objects),
              'All runs are lost, so jobs that have already succeeded are due again.'),
             ('function lease_fenced()', 'lease_fenced' <> ALL (old_objects),
@@ -38,9 +41,9 @@ BEGIN
             ('table "lease_internal.timeline"',
              installed >= '{1,2}' AND to_regclass('lease_internal.timeline') IS NULL AND NOT lacks_lease_row,
              'If "recovery_grace" is set, a recovery period starts now.')
-        ) AS loss (object, is_dropped, detail) WHERE is_dropped
+        ) AS part (object, is_dropped, detail) WHERE is_dropped
     LOOP
-        RAISE WARNING '% was dropped, and is being created again', missing USING DETAIL = consequence,
+        RAISE WARNING '% was dropped, and is being created again', loss.object USING DETAIL = loss.detail,
             HINT = 'Unless you have reset this database on purpose, check your fence triggers, '
                    'and see "Repair dropped objects" in doc/hosted.md.';
     END LOOP;
@@ -53,7 +56,6 @@ BEGIN
         IF to_regclass('lease_internal.purged') IS NOT NULL THEN
             last_old_token := GREATEST(last_old_token, (SELECT max(token) FROM lease_internal.purged));
         END IF;
-        resets_rights := old_objects = '{}' OR lease_internal.has_lost_rights();
         DROP SCHEMA lease_internal CASCADE;
         installed := NULL;
         -- The cascade can have reached public views, which then need their privileges like new ones.

@@ -134,7 +134,7 @@ for my $case ([ current => 'TABLE dist_lock_note' ], (map { [ current => "TABLE 
 	my ($version, $object) = @$case;
 	my ($situation, $name) = ("$version without $object", $object =~ s/^\w+ //r);
 	install_and_drop($version, $object);
-	my ($remedy) = install() =~ /ERROR: +objects of lease were dropped: "?\Q$name\E.*HINT: +Stop the jobs, run (.*?),.*status 3$/s;
+	my ($remedy) = install() =~ /ERROR: +parts of the lease installation were dropped: "?\Q$name\E.*HINT: +Stop the jobs, run (.*?),.*status 3$/s;
 	ok($remedy, "$situation: the script refuses, and names a way out") or next;
 	$owner->must($remedy);
 	like(install(), qr/\A\N*WARNING\N*\nDETAIL: \N*max_ttl\N*\nHINT\N*\n\z/, "$situation: after that, it announces the loss of the settings");
@@ -153,11 +153,14 @@ for my $version (qw(current 1.2))
 	like(install(), $refusal, "$version: the script says that lease_internal may have been dropped");
 	like(script('lease-hosted'), $refusal, "$version: it makes no second installation in another schema");
 
-	my @reinstall = ('../examples/hosted/reinstall', qw(-q -v schema=lease));
+	my @reinstall = ('../examples/hosted/reinstall', qw(-v schema=lease));
 	like(script(@reinstall), qr/trigger fenced on table public.report depends on.*status 3$/s, "$version: the manual's steps drop no fence trigger");
 	$owner->must('DROP TRIGGER fenced ON public.report');
-	is(script(@reinstall), '', "$version: the manual's steps succeed without that trigger");
-	is(is_due(), 'f', "$version: they keep the runs");
+	like(Lease::Hosted::script($node, $database, @reinstall), qr/as the owner.*status 3$/s, "$version: they refuse a superuser");
+	like(script(@reinstall), qr/\AThe notes, settings and privileges are lost\N*admit\N*\n\z/, "$version: they succeed for the owner, and name the losses");
+	like(script(@reinstall), qr/only if lease_internal was dropped.*status 3$/s, "$version: they refuse an intact installation");
+	$owner->must(q{CALL lease_internal.admit('app')});
+	is(is_due() . is_open(), 'ff', "$version: they keep the runs, and open nothing to other roles");
 	holder_stays("$version, installed again");
 	token_rises("$version, installed again");
 	calls_work("$version, installed again");

@@ -62,7 +62,7 @@ my $warning = qr/WARNING: +the privileges on the lease objects were reset.*HINT:
 
 restore('SELECT', '--no-acl', $dump);
 $owner->must('REVOKE EXECUTE ON ALL ROUTINES IN SCHEMA public, lease_internal FROM PUBLIC');
-like(script(), $warning, 'the script announces that it undoes a REVOKE');
+like(script(), qr/WARNING: .* were reset\nDETAIL: .*All roles may now acquire leases/, 'the script announces that it undoes a REVOKE');
 is(script(), '', 'the next run resets nothing');
 
 restore('CREATE SCHEMA lease_internal', @schemas, $dump);
@@ -73,18 +73,18 @@ $owner->must('DROP TABLE dist_lock CASCADE');
 like(script(), $warning, 'the script resets the privileges if dist_lock was dropped too');
 is($app->query(q{SELECT lease_break('job')}), '42501', 'so no other role may break leases');
 
-$node->safe_psql('postgres', 'CREATE ROLE anon; CREATE ROLE visitors ROLE anon');
+$node->safe_psql('postgres', 'CREATE ROLE anon; CREATE ROLE visitors ROLE anon; CREATE ROLE team ROLE app');
 my $admit = q{CALL lease_internal.admit('app')};
 for my $case ([ 'without privileges', $admit, '--no-acl', $dump ], [ 'of version 1.3', $admit, '--no-acl', $old_dump ],
-	[ 'of single schemas', 'SELECT', @schemas, $dump ])
+	[ 'of single schemas', 'SELECT', @schemas, $dump ], [ 'and a rebuild', 'DROP VIEW lease_internal.lease_row CASCADE', @schemas, $dump ])
 {
-	my ($kind, $admission, @arguments) = @$case;
+	my ($kind, $afterwards, @arguments) = @$case;
 	restore($arguments[0] eq '-n' ? 'CREATE SCHEMA lease_internal' : 'SELECT', @arguments);
-	$owner->must($admission);
 	$app->must(q{SELECT lease_try('job', 'a', '1 h')});
+	$owner->must($afterwards);
 	my $output = script();
 	like($output, $warning, "restore $kind: the script announces the reset");
-	like($output, qr/remain admitted: app\./, "restore $kind: it names the admitted role");
+	like($output, qr/keep their access: app\./, "restore $kind: it names the admitted role");
 	unlike($output, qr/only role/, "restore $kind: it does not claim that only the owner has access");
 	is($app->query(q{SELECT lease_renew('job', 'a', '1 h'), lease_run_start('job', 'a', 'key')}), 't|1', "restore $kind: the job keeps its lease");
 	is(grants_of('app'), $admitted, "restore $kind: its role has what admit() gives");
@@ -98,15 +98,17 @@ restore('SELECT', '--no-acl', $dump);
 $owner->must("CALL lease_internal.admit('$_')") for 'app', 'Team A', 'anon', 'visitors', 'public';
 $owner->must(q{GRANT ALL ON ALL ROUTINES IN SCHEMA public, lease_internal TO app WITH GRANT OPTION;
 	GRANT ALL ON ALL TABLES IN SCHEMA public, lease_internal TO app WITH GRANT OPTION; GRANT CREATE ON SCHEMA lease_internal TO app;
+	GRANT EXECUTE ON FUNCTION lease_break TO team WITH GRANT OPTION; GRANT UPDATE (expiry) ON dist_lock TO anon;
 	REVOKE SELECT ON leases FROM "Team A"});
 $app->must('GRANT EXECUTE ON FUNCTION lease_break TO guest');
 my $restricted = grants_of('Team A');
-like(script(), qr/remain admitted: (?:"Team A", app|app, "Team A")\./, 'the script names each role that stays admitted');
+like(script(), qr/keep their access: (?:"Team A", app|app, "Team A")\./, 'the script names each role that stays admitted');
 is(grants_of('app'), $admitted, 'an admitted role loses all further privileges and its grant options');
-is(grants_of('guest'), '', 'what it had passed on is revoked');
+is(grants_of('guest'), '', 'what it had passed on is revoked, although its group had the grant option too');
 is(grants_of('Team A'), $restricted, 'a privilege that was revoked from an admitted role does not return');
 is($owner->must(q{SELECT count(*) FROM lease_internal.rights() WHERE grantee = 0 OR pg_has_role('anon', grantee, 'USAGE')}), 0,
 	'a web API role keeps nothing, even through PUBLIC or a group');
+is($owner->must(q{SELECT has_any_column_privilege('anon', 'dist_lock', 'UPDATE')}), 'f', 'it also loses its privileges on columns');
 
 Lease::Node::unhurt($node);
 $node->stop;
