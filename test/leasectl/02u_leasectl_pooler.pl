@@ -164,7 +164,12 @@ subtest 'long waits' => sub {
 	is($waiter->status, 0, 'the cancelled waiter joins the queue again, and gets the lease');
 };
 
+my $refused = pooled(qw(run refused --ttl 5s sh -c), 'echo on; exec sleep 999');
+$refused->prints(qr/^on$/) or die $refused->err;
 $pooler->stop;
+is($refused->status, 76, 'a holder loses its lease if the pooler stays down');
+unlike($refused->err, qr/waiters/, 'it does not blame waiters for refused connections');
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();

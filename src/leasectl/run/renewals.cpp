@@ -36,8 +36,10 @@ void Renewals::renew_if_due() {
 Renewals::Result Renewals::handle(const Response &response) {
     const Usec now = boot_now();
     if (!response.ok) {
-        if (response.timed_out_after > 0)
+        if (response.timed_out_after > 0) {
             latency_.add(response.timed_out_after); // the renewal took at least this long
+            has_timed_out_ = true;
+        }
         reconnect(response.error);
         return Result::none;
     }
@@ -51,6 +53,7 @@ Renewals::Result Renewals::handle(const Response &response) {
         say("renewed again, so the lease is still held; the earlier error was: " +
             outage_.reason());
     outage_.end();
+    has_timed_out_ = false;
     return Result::renewed;
 }
 

@@ -30,6 +30,8 @@ public:
     // The least time that was left when a renewal succeeded, or `never` before the first one.
     Usec min_remaining() const { return min_remaining_; }
     const std::string &error() const { return outage_.reason(); } // empty: no failure
+    // Returns true if an attempt has got no response since the last successful renewal.
+    bool has_timed_out() const { return has_timed_out_; }
 
 private:
     Result handle(const Response &response);
@@ -40,6 +42,7 @@ private:
     Usec sent_at_ = 0;
     Usec open_at_ = 0;       // time of the next connection attempt if the session is closed
     bool renew_now_ = false; // after a failure, renews without waiting for a third of the TTL
+    bool has_timed_out_ = false;
     Latency latency_;
     std::uint64_t succeeded_ = 0;
     Usec min_remaining_ = never;
