@@ -14,7 +14,7 @@ use Test::More;
 need_sources('1.3');
 delete $ENV{HOSTED};
 my $node = Lease::Node::make('reset');
-$node->safe_psql('postgres', join ';', map { "CREATE ROLE $_ LOGIN" } 'tenant', 'app', '"Team A"', 'guest');
+$node->safe_psql('postgres', join ';', map { "CREATE ROLE $_ LOGIN" } 'tenant', 'app', '"Team A"', 'guest', 'gone');
 my ($database, $owner, $app);
 my $databases = 0;
 sub script { my ($name) = @_; return Lease::Hosted::script($node, $database, $name // 'lease-hosted', '-U', 'tenant') }
@@ -73,7 +73,7 @@ $owner->must('DROP TABLE dist_lock CASCADE');
 like(script(), $warning, 'the script resets the privileges if dist_lock was dropped too');
 is($app->query(q{SELECT lease_break('job')}), '42501', 'so no other role may break leases');
 
-$node->safe_psql('postgres', 'CREATE ROLE anon; CREATE ROLE visitors ROLE anon; CREATE ROLE team ROLE app');
+$node->safe_psql('postgres', 'CREATE ROLE anon; CREATE ROLE visitors ROLE anon');
 my $admit = q{CALL lease_internal.admit('app')};
 for my $case ([ 'without privileges', $admit, '--no-acl', $dump ], [ 'of version 1.3', $admit, '--no-acl', $old_dump ],
 	[ 'of single schemas', 'SELECT', @schemas, $dump ], [ 'and a rebuild', 'DROP VIEW lease_internal.lease_row CASCADE', @schemas, $dump ])
@@ -98,17 +98,32 @@ restore('SELECT', '--no-acl', $dump);
 $owner->must("CALL lease_internal.admit('$_')") for 'app', 'Team A', 'anon', 'visitors', 'public';
 $owner->must(q{GRANT ALL ON ALL ROUTINES IN SCHEMA public, lease_internal TO app WITH GRANT OPTION;
 	GRANT ALL ON ALL TABLES IN SCHEMA public, lease_internal TO app WITH GRANT OPTION; GRANT CREATE ON SCHEMA lease_internal TO app;
-	GRANT EXECUTE ON FUNCTION lease_break TO team WITH GRANT OPTION; GRANT UPDATE (expiry) ON dist_lock TO anon;
+	GRANT UPDATE (expiry) ON dist_lock TO anon; ALTER TABLE dist_lock ADD extra integer;
+	GRANT SELECT (extra) ON dist_lock TO gone; ALTER TABLE dist_lock DROP extra;
 	REVOKE SELECT ON leases FROM "Team A"});
 $app->must('GRANT EXECUTE ON FUNCTION lease_break TO guest');
+$node->safe_psql('postgres', 'DROP ROLE gone');
 my $restricted = grants_of('Team A');
 like(script(), qr/keep their access: (?:"Team A", app|app, "Team A")\./, 'the script names each role that stays admitted');
 is(grants_of('app'), $admitted, 'an admitted role loses all further privileges and its grant options');
-is(grants_of('guest'), '', 'what it had passed on is revoked, although its group had the grant option too');
+is(grants_of('guest'), '', 'what it had passed on is revoked');
 is(grants_of('Team A'), $restricted, 'a privilege that was revoked from an admitted role does not return');
 is($owner->must(q{SELECT count(*) FROM lease_internal.rights() WHERE grantee = 0 OR pg_has_role('anon', grantee, 'USAGE')}), 0,
 	'a web API role keeps nothing, even through PUBLIC or a group');
 is($owner->must(q{SELECT has_any_column_privilege('anon', 'dist_lock', 'UPDATE')}), 'f', 'it also loses its privileges on columns');
+
+# The owner's REVOKE .. CASCADE reaches neither an inherited grant option, nor a column's grant by another role.
+$node->safe_psql('postgres', 'CREATE ROLE team ROLE app');
+for my $case ([ 'ALL ON FUNCTION lease_break TO app, team', 'EXECUTE ON FUNCTION lease_break' ], [ 'ALL ON dist_lock TO app', 'UPDATE (expiry) ON dist_lock' ])
+{
+	my ($options, $privilege) = @$case;
+	restore('SELECT', '--no-acl', $dump);
+	$owner->must("GRANT $options WITH GRANT OPTION");
+	$app->must("GRANT $privilege TO guest");
+	like(script(), qr/ERROR: +cannot reset the privileges that role app has granted.*status 3$/s, "the script refuses to leave $privilege to another role");
+	$app->must("REVOKE $privilege FROM guest");
+	like(script(), $warning, 'it succeeds after the grantor has revoked that');
+}
 
 Lease::Node::unhurt($node);
 $node->stop;
