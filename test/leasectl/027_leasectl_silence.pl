@@ -123,8 +123,9 @@ SKIP:
 	cmp_ok(time - $fell_silent, '<', 60, 'within a minute');
 	$pooler->stop;
 
-	Lease::Ctl::wait_for(sub { $unchecked->err }, 60);
-	is($unchecked->err, "leasectl: retrying: the proxy or the pooler does not respond, and may be paused or full\n",
+	# Before that, PgBouncer 1.25 sends a notice that it has queued the check.
+	Lease::Ctl::wait_for(sub { $unchecked->err =~ /retrying.*\n/ }, 60);
+	like($unchecked->err, qr/^leasectl: retrying: the proxy or the pooler does not respond, and may be paused or full$/m,
 		'behind a full pooler, a waiter does not claim that the connection is lost');
 	sql(q{SELECT lease_release('unchecked', 'other')});
 	is($unchecked->status, 0, 'and it still gets the lease');
