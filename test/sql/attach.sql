@@ -125,9 +125,13 @@ END $$;
 SELECT * FROM binding;
 
 -- After the session has ended, the owner still holds the lease, which is attached to no session.
+-- The renewal locks the row, because lease_try would return false while the keeper is releasing the lease.
 SELECT lease_try('pool', 'me', '1 h'), lease_attach('pool', 'me');
-DISCARD ALL;
+BEGIN;
+SELECT lease_renew('pool', 'me', '1 h');
+SELECT pg_advisory_unlock_all();
 SELECT lease_try('pool', 'me', '1 h');
+COMMIT;
 SELECT owner, session_pid, session_start FROM dist_lock WHERE name = 'pool';
 
 -- A row that was inserted manually has no role.
