@@ -21,20 +21,23 @@ IF resets_rights THEN
                    LEFT JOIN pg_attribute ON attrelid::regclass::text = object AND kind = 'TABLE' AND NOT attisdropped,
                    aclexplode(acl || attacl)
              WHERE grantee <> owner
-        ) || kept_grants);
+        ));
 
-        -- CASCADE can spare what another role has granted. Such a grant on lease_break() would take effect only now,
+        -- REVOKE can spare what another role has granted. Such a grant on lease_break() would take effect only now,
         -- when require_intact_rights() stops refusing the call.
-        SELECT object, grantor::regrole INTO spared
-          FROM lease_internal.objects(target)
+        SELECT privilege_type, object, grantor::regrole, COALESCE(NULLIF(grantee, 0)::regrole::text, 'PUBLIC') AS role
+          INTO spared FROM lease_internal.objects(target)
                LEFT JOIN pg_attribute ON attrelid::regclass::text = object AND kind = 'TABLE' AND NOT attisdropped,
                aclexplode(acl || attacl)
-         WHERE grantor <> owner;
+         WHERE grantee <> owner;
         IF FOUND THEN
             RAISE dependent_privilege_descriptors_still_exist USING
-                MESSAGE = format('cannot reset the privileges that role %s has granted on %s', spared.grantor, spared.object),
-                HINT = 'Revoke them as that role, and run the script again.';
+                MESSAGE = format('cannot reset the %s privilege on %s that role %s has granted to %s',
+                                 spared.privilege_type, spared.object, spared.grantor, spared.role),
+                HINT = format('Revoke it as role %s, and run the script again. '
+                              'If that role has lost its grant option, give it back first.', spared.grantor);
         END IF;
+        PERFORM lease_internal.run_each(kept_grants);
     END;
     RAISE WARNING 'the privileges on the lease objects were reset' USING
         DETAIL = concat('A restore, migration, GRANT or DROP had damaged them.',

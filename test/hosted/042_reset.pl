@@ -120,10 +120,20 @@ for my $case ([ 'ALL ON FUNCTION lease_break TO app, team', 'EXECUTE ON FUNCTION
 	restore('SELECT', '--no-acl', $dump);
 	$owner->must("GRANT $options WITH GRANT OPTION");
 	$app->must("GRANT $privilege TO guest");
-	like(script(), qr/ERROR: +cannot reset the privileges that role app has granted.*status 3$/s, "the script refuses to leave $privilege to another role");
+	like(script(), qr/ERROR: +cannot reset .* role app has granted to guest.*status 3$/s, "the script refuses to leave $privilege to another role");
 	$app->must("REVOKE $privilege FROM guest");
 	like(script(), $warning, 'it succeeds after the grantor has revoked that');
 }
+
+# Nor does it reach the objects of another owner.
+restore('SELECT', '--no-acl', $dump);
+$node->safe_psql($database, 'ALTER FUNCTION lease_break OWNER TO postgres');
+like(script(), qr/ERROR: .*lease_break.*need one owner.*status 3$/s, 'the script refuses to leave the routine of another owner open');
+is($app->query(q{SELECT lease_break('job')}), '42501', 'so other roles still may not break leases');
+$node->safe_psql($database, 'ALTER FUNCTION lease_break OWNER TO tenant; ALTER TABLE lease_internal.purged OWNER TO postgres;
+	GRANT ALL ON lease_internal.purged TO tenant, anon');
+like(script(), qr/ERROR: +cannot reset .* on lease_internal.purged that role postgres has granted.*status 3$/s,
+	'it also refuses to leave an internal table open');
 
 Lease::Node::unhurt($node);
 $node->stop;
