@@ -4,6 +4,7 @@ import itertools
 import threading
 from unittest import mock
 
+from helpers import program
 from pg_lease import _clock
 
 
@@ -25,3 +26,11 @@ def test_alarm_rings_although_it_is_due_just_as_the_clock_falls_asleep() -> None
         has_ended = done.wait(60)
         alarms.stop()
     assert has_ended
+
+
+def test_clock_counts_a_suspend_although_python_lacks_its_name() -> None:
+    result = program(
+        "import time; expected = time.CLOCK_BOOTTIME; del time.CLOCK_BOOTTIME;"
+        "from pg_lease._clock import clock; print(clock.args == (expected,), clock() > 0)"
+    )
+    assert result.stdout == "True True\n"
