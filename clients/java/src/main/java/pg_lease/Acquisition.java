@@ -33,6 +33,7 @@ final class Acquisition {
   // An attempt comes first, because a wait occupies a connection.
   private boolean shouldAttempt = true;
   private boolean mayHold; // The server may have granted at least one of the names.
+  private boolean hasCancelledWait; // The latest response may follow a cancel request.
   private long warnAt = began + Timeouts.DEADLOCK_WARNING_DELAY;
   private long inDoubtDeadline;
   private boolean hasMetDroppedRole;
@@ -240,6 +241,7 @@ final class Acquisition {
       followUser();
       boolean isAttempt = shouldAttempt || Clock.now() >= waitDeadline;
       shouldAttempt = false;
+      hasCancelledWait = false;
       if (handleResponse(isAttempt ? attempt(Kind.TRY)
           : waits.requestSlot(position) ? waitOnServer() : poll())) {
         return true;
@@ -354,6 +356,7 @@ final class Acquisition {
     } finally {
       if (!hasResponse) {
         mayHold = true;
+        hasCancelledWait = true;
         session.cancel(response); // A release before the response would miss a late grant.
         // The caller does not wait again if cancelling has already timed out.
         cleanupTimeout = response.isDone() ? Timeouts.CLEANUP_TIMEOUT : 0;
@@ -381,8 +384,9 @@ final class Acquisition {
     boolean isGranted = response.value() != null;
     mayHold = mayHold || isGranted;
     long sent = response.sent();
-    if (isGranted && Clock.now() - sent > timeouts.renewalInterval()) {
-      // The grant may be almost as old as the request, so a renewal restarts the TTL.
+    if (isGranted && (hasCancelledWait || Clock.now() - sent > timeouts.renewalInterval())) {
+      // The grant may be almost as old as the request, so a renewal restarts the TTL. The renewal
+      // also waits for a synchronous standby, which a cancelled grant may not have reached.
       sent = Clock.now();
       isGranted = (Boolean) executeOnce(sent + timeouts.confirmTimeout(), Statements.RENEW,
           tenure.array(), tenure.owner, tenure.ttl(), tenure.array());
