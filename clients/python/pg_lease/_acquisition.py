@@ -54,6 +54,7 @@ class Acquisition:
         self._step: Step | None = None
         self._is_checked = False
         self._is_retrying = False  # The last attempt got no response.
+        self._follows_cancel = False  # The response to the last wait follows a cancel request.
         self._not_before = 0.0  # The next attempt has to wait until this time.
         self._poll_until = 0.0  # The waiter polls until then, because it got no connection.
         self._shortage: Backoff | None = None
@@ -223,7 +224,9 @@ class Acquisition:
         def query(session: Session) -> str | None:
             arguments = tenure.parameters | {"wait": interval(max(0, self._until - clock()))}
             until = self._until + timeouts.WAIT_SLACK
-            return session.query(tenure.statements.wait, arguments, until)
+            result = session.query(tenure.statements.wait, arguments, until)
+            self._follows_cancel = session.was_cancelled
+            return result
 
         call = Call(self._waits.send, query, tenure.timing, queue_timeout=self._queue_timeout())
         try:
@@ -266,9 +269,10 @@ class Acquisition:
         tenure, timing = self.tenure, self.tenure.timing
         if tenure.run and not (yield from self._call(self._start_run, stage="holding")):
             return True
-        if clock() - sent > timing.renewal_interval:
+        if self._follows_cancel or clock() - sent > timing.renewal_interval:
             # The grant happened at some unknown time during the wait, so a renewal restarts the
-            # TTL.
+            # TTL. It also waits for a synchronous standby, which a cancelled grant may not have
+            # reached.
             renewal = self._call(self._renew, stage="holding")
             if not (yield from renewal) or not renewal.sent:
                 tenure.may_hold = False

@@ -85,6 +85,7 @@ class Session:
         self.is_reusable = True
         self.is_outdated = False  # If this is set, all connections to that server are suspect.
         self.idle_since = 0.0
+        self.was_cancelled = False  # A cancel request was sent for the latest statement.
         self._process = process
         self._lock = threading.Lock()
         self._until: float | None = None  # This is the deadline of the current statement.
@@ -218,7 +219,7 @@ class Session:
             return None
 
     def _send(self, request: Any, until: float) -> str | None:
-        sent = clock()
+        sent, self.was_cancelled = clock(), False
         try:
             self._until = until
             self._process.clock.set(self._disconnect_if_late, until)
@@ -266,6 +267,7 @@ class Session:
                 _cancel_requests.pop(done, None)
                 done.set()
 
+        self.was_cancelled = True
         if not self._cancel_request or self._cancel_request.is_set:
             done = self._cancel_request = Latch()
             _cancel_requests[done] = os.getpid()
