@@ -145,6 +145,11 @@ func (s *session) send(ctx context.Context, statement statement) (response strin
 		} else {
 			response, err = s.executeAnyDriver(ctx, statement)
 		}
+		// A driver may cancel the statement when ctx ends. That also ends a commit's wait for a synchronous standby,
+		// and the server then reports success although a failover would lose the commit.
+		if ctx.Err() != nil {
+			return "", errTimedOut
+		}
 		if !hasState(err, "40001") || statement.isWait || !sleep(ctx.Done(), now()+delay) {
 			return response, err
 		}

@@ -148,7 +148,8 @@ func (a *acquisition) waitOnServer(onSession func()) (got grant, err error) {
 		for {
 			began := now()
 			got, err = a.send(s, add(max(a.until-began, 0), waitSlack), a.waitStatement(a.until))
-			if err != nil && began < a.pollUntil { // The waiter has returned its session to a call.
+			got.followsCancel = began < a.pollUntil // The waiter has returned its session to a call.
+			if err != nil && got.followsCancel {
 				return a.ctx.Err()
 			}
 			if !hasState(err, "57014", "40001") {
