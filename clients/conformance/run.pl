@@ -42,7 +42,7 @@ for my $name ($ENV{SCENARIOS} ? () : sort keys %$languages)
 my @chosen = map { $scenarios{$_} // die "There is no scenario $_.\n" } split ' ', $ENV{SCENARIOS} || join ' ', keys %scenarios;
 @chosen = grep { !$_->{needs_extension} } @chosen if $ENV{HOSTED};
 @chosen = grep { !is_older($ENV{SERVER}, $_->{since}) } @chosen if $ENV{SERVER};
-@chosen = grep { !is_older($ENV{LIBRARIES}, $_->{libraries}) } @chosen if $ENV{LIBRARIES};
+@chosen = grep { !is_older($ENV{LIBRARIES}, $_->{libraries}) } @chosen if $ENV{LIBRARIES} && !$ENV{SCENARIOS};
 my @waiting;
 for my $round (1 .. $ENV{TIMES} || 1)
 {
@@ -66,11 +66,13 @@ my @release = $ENV{SERVER} && !$ENV{HOSTED} ? released_extension($ENV{SERVER}) :
 local $Lease::Hosted::top = $ENV{SERVER} ? "$top/build/$ENV{SERVER}" : $top;
 
 # With wal_level=minimal, a crash of PostgreSQL 15 damages the unlogged sequences of a database that was just created.
+# Without a WAL sender, no commit waits for a synchronous standby.
 sub make_node
 {
 	my ($name) = @_;
 	my $node = Lease::Node::make($name, @release, listen_addresses => '127.0.0.1', max_connections => $name eq 'conformance' ? 300 : 60,
-		wal_level => 'replica', log_statement => 'all', log_connections => 'on', shared_buffers => '128MB', log_line_prefix => '%m [%p] %d ');
+		wal_level => 'replica', max_wal_senders => 1, log_statement => 'all', log_connections => 'on', shared_buffers => '128MB',
+		log_line_prefix => '%m [%p] %d ');
 	Lease::Node::install($node, 'template1');
 	$node->safe_psql('postgres', 'CREATE ROLE visitor LOGIN');
 	return $node;

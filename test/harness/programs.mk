@@ -31,8 +31,8 @@ $(sort $(CHAOS_OBJS) $(HOLDER_OBJS)): build/%.o: $(TOP)/%.cpp $(wildcard $(TOP)/
 build/failover/holder: $(HOLDER_OBJS)
 	@$(MKDIR_P) $(@D)
 	$(CXX) $(CHAOS_CXXFLAGS) -o $@ $^ -L$(libdir) -lpq
-# The server loads it, so that its clock can be set.
-build/chaos/clock.so: $(TOP)/test/chaos/preload/clock.cpp .flags
+# The server loads these, so that a test can set its clock or stall its disk.
+build/chaos/clock.so build/chaos/stalled_disk.so: build/chaos/%.so: $(TOP)/test/chaos/preload/%.cpp .flags
 	@$(MKDIR_P) $(@D)
 	$(CXX) -std=c++17 -O2 -Wall -Wextra $(if $(WERROR),-Werror) -shared -fPIC -o $@ $<
 

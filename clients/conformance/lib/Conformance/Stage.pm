@@ -54,6 +54,15 @@ sub begin
 # Changes a setting for new connections.
 sub configure { my ($self, $setting, $value) = @_; return $self->sql("ALTER DATABASE $self->{database} SET $setting = '$value'") }
 
+# Changes a setting of the whole server until the scenario ends. The scenario needs the option `restarts`.
+sub configure_server
+{
+	my ($self, $setting, $value) = @_;
+	$self->{has_server_settings} = 1;
+	$self->sql($_) for "ALTER SYSTEM SET $setting = '$value'", 'SELECT pg_reload_conf()';
+	return;
+}
+
 my $of_probes = q{FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend' AND application_name <> 'harness'};
 
 # Ends the sessions of the probes, or those that meet a condition, and waits until they are gone.
@@ -332,8 +341,10 @@ sub clean_up
 {
 	my ($self) = @_;
 	$self->kill_probes;
+	unlink $self->{stalled_disk} // ();
 	$_->stop for @{ $self->{relays} }, $self->{pooler} // ();
 	$self->start_server if !$self->{look};
+	$self->sql($_) for $self->{has_server_settings} ? ('ALTER SYSTEM RESET ALL', 'SELECT pg_reload_conf()') : ();
 	$self->{look}->quit;
 	Lease::Session->connect($self->{node})->must("DROP DATABASE $self->{database} WITH (FORCE)");
 	return;

@@ -4,7 +4,10 @@ import (
 	"context"
 	"database/sql"
 	"os"
+	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
@@ -29,6 +32,11 @@ func openWithPool(size int, settings []lease.Setting) func() (giveBack func(), e
 	}
 	config := must(pgxpool.ParseConfig(""))
 	config.MaxConns = int32(size)
+	if os.Getenv("PROBE_DRIVER_CANCELS") != "" {
+		config.ConnConfig.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler {
+			return &pgconn.CancelRequestContextWatcherHandler{Conn: conn, DeadlineDelay: time.Second}
+		}
+	}
 	pool := must(pgxpool.NewWithConfig(ctx, config))
 	connector := stdlib.GetConnector(*pool.Config().ConnConfig)
 	if isHidden {
