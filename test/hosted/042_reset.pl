@@ -73,6 +73,46 @@ $owner->must('DROP TABLE dist_lock CASCADE');
 like(script(), $warning, 'the script resets the privileges if dist_lock was dropped too');
 is($app->query(q{SELECT lease_break('job')}), '42501', 'so no other role may break leases');
 
+# Returns the error and the warnings of a run that takes its snapshot while another run is about to commit.
+sub run_behind_another
+{
+	my ($level) = @_;
+	my $plain = slurp_file("$Lease::Hosted::top/sql/lease-hosted-plain.sql");
+	my $second = Lease::Session->connect($node, database => $database, user => 'tenant', default_transaction_isolation => $level);
+	my $settings = q{SELECT current_setting('search_path'), current_setting('lock_timeout')};
+	my $before = $second->must($settings);
+	$owner->must("BEGIN ISOLATION LEVEL $level; $plain");
+	$second->send("$plain; $settings")->asleep or die 'the second run does not wait';
+	$owner->must('COMMIT');
+	is($second->got, $before, "$level: the second run leaves the settings of its transaction as they were");
+	return $second->answer->{message} . join '', @{ $second->answer->{notices} };
+}
+
+sub may_call_private_routines { return $owner->must(q{SELECT has_function_privilege('app', 'lease_internal.run_each(text[])', 'EXECUTE')}) }
+
+for my $level ('repeatable read', 'serializable')
+{
+	new_database();
+	is(run_behind_another($level), '', "$level: two first installations at the same time succeed in silence");
+	is($app->query(q{SELECT lease_try('job', 'a', '1 h')}), 't', "$level: calls work afterwards");
+
+	restore('SELECT', '--no-acl', $dump);
+	is(run_behind_another($level), '', "$level: a run succeeds in silence while another resets the privileges");
+	is(may_call_private_routines(), 'f', "$level: the privileges are reset afterwards");
+
+	restore("ALTER ROLE tenant SET default_transaction_isolation = '$level'", '--no-acl', $dump);
+	like(script(), $warning, "$level: a single run announces the reset");
+	is(may_call_private_routines(), 'f', "$level: it closes the private routines");
+	$owner->must('ALTER ROLE tenant RESET ALL');
+}
+
+new_database();
+system_or_bail('pg_restore', '--no-acl', '--no-owner', '-d', $node->connstr($database), $dump);
+$node->safe_psql($database, join ';', map { "ALTER TABLE $_ OWNER TO app" } qw(dist_lock dist_lock_note dist_lock_run));
+like(Lease::Hosted::script($node, $database, 'lease-hosted'), qr/$warning(?!.*status)/s, 'a superuser resets the privileges after giving away the tables');
+is($app->query(q{SELECT lease_try_once('job', 'a', '1 h', 'key') > 0}), 't', 'calls work with these tables');
+is(may_call_private_routines() . $app->query(q{SELECT lease_break('job')}), 'f42501', 'and the routines of the owner are closed');
+
 $node->safe_psql('postgres', 'CREATE ROLE anon; CREATE ROLE visitors ROLE anon');
 my $admit = q{CALL lease_internal.admit('app')};
 for my $case ([ 'without privileges', $admit, '--no-acl', $dump ], [ 'of version 1.3', $admit, '--no-acl', $old_dump ],
