@@ -166,6 +166,17 @@ for my $version (qw(current 1.2))
 	calls_work("$version, installed again");
 }
 
+install_and_drop('current', 'SCHEMA lease_internal');
+$owner->must('DROP TABLE public.report; GRANT CREATE ON SCHEMA public TO app');
+$app->must(q{CREATE FUNCTION public.format(text, text) RETURNS text LANGUAGE plpgsql AS $$ BEGIN RAISE 'called as %', current_user; END $$});
+like(script('../examples/hosted/reinstall', qw(-v schema=lease)), qr/\AThe notes\N*\n\z/, "the manual's steps call no function of another role");
+
+$owner->must('DROP TABLE dist_lock_run CASCADE; DROP SCHEMA lease_internal CASCADE');
+is(script('remove-hosted') . install(), '', 'without the runs, the manual removes the rest and installs again');
+is(is_open(), 't', 'that opens the installation to all roles');
+$owner->must('CALL lease_internal.lock_down()');
+is(is_open(), 'f', 'so the manual closes it');
+
 for my $version (qw(current 1.1))
 {
 	install_and_drop($version, 'SCHEMA lease_internal');
