@@ -64,9 +64,16 @@ for my $case ([ "$dir/data", 126 ], [ $dir, 126 ], [ 'no-such-program', 127 ], [
 	free('x', 'the lease is released, and not kept for a command that was not run');
 }
 
+my $script_hint = qr/^leasectl: to run a shell command, move all of it into a bash script that starts with "set -eo pipefail"/m;
 for my $line ('true && true', 'cd /;true', 'A=1 true', 'true >/dev/null', "true #" . 'x' x 300)
 {
-	like((leasectl('run', 'x', $line))[2], qr/^leasectl: to run a shell command, use: sh -c/m, 'a hint for ' . substr $line, 0, 20);
+	like((leasectl('run', 'x', $line))[2], $script_hint, 'a hint for ' . substr $line, 0, 20);
+}
+for my $case ([ 'cd', 127 ], [ '.', 126 ], [ 'source', 127 ], [ 'export', 127 ])
+{
+	($status, $out, $err) = leasectl('run', 'x', '--', $case->[0], $dir);
+	is($status, $case->[1], "the builtin $case->[0]: status $case->[1]");
+	like($err, $script_hint, 'with the hint');
 }
 unlike((leasectl('run', 'x', 'no-such-program'))[2], qr/shell/, 'not for a program');
 

@@ -8,12 +8,28 @@
 
 namespace leasectl {
 
+namespace {
+
+constexpr const char *script_hint = "to run a shell command, move all of it into a bash script "
+                                    "that starts with \"set -eo pipefail\", and run that script";
+
+// Returns whether this is one of the shell's own commands with which cron lines often begin.
+bool is_builtin(const std::string &program) {
+    return program == "cd" || program == "." || program == "source" || program == "export";
+}
+
+} // namespace
+
 void explain_exec_error(const RunOptions &options, int error) {
     const std::string program = options.command.front();
     const std::string shown = quoted(without_password(program));
     say("could not run " + shown + ": " + std::strerror(error));
     if (options.may_lack_name)
         say(missing_name_hint(options.name));
+    if (is_builtin(program)) { // "." is a directory, so its error is EACCES
+        say(script_hint);
+        return;
+    }
     if (error != ENOENT && error != ENOTDIR && error != ENAMETOOLONG)
         return;
     if (explain_line_ends(program, exit_not_found))
@@ -25,7 +41,7 @@ void explain_exec_error(const RunOptions &options, int error) {
         say("the file that calls leasectl has Windows line endings (CRLF): convert it, for example "
             "with dos2unix");
     else if (program.find_first_of(" \t\n&|;<>()$`'\"*?=") != std::string::npos)
-        say("to run a shell command, use: sh -c 'COMMAND'");
+        say(script_hint);
     else if (options.has_late_separator)
         say("the word " + shown +
             " before \"--\" was taken as the command: put quotes around a name or value that "
