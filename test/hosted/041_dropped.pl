@@ -171,7 +171,10 @@ $owner->must('DROP TABLE public.report; GRANT CREATE ON SCHEMA public TO app');
 $app->must(q{CREATE FUNCTION public.format(text, text) RETURNS text LANGUAGE plpgsql AS $$ BEGIN RAISE 'called as %', current_user; END $$});
 like(script('../examples/hosted/reinstall', qw(-v schema=lease)), qr/\AThe notes\N*\n\z/, "the manual's steps call no function of another role");
 
-$owner->must('DROP TABLE dist_lock_run CASCADE; DROP SCHEMA lease_internal CASCADE');
+$owner->must('DROP TABLE dist_lock_run CASCADE; DROP SCHEMA lease_internal CASCADE; GRANT CREATE ON SCHEMA lease TO app');
+$app->must(q{CREATE VIEW dist_lock_run AS SELECT public.format('', ''::text); GRANT ALL ON dist_lock_run TO PUBLIC});
+like(script('../examples/hosted/reinstall', qw(-v schema=lease)), qr/as the owner.*status 3$/s, "nor do they read another role's view");
+$app->must('DROP VIEW dist_lock_run');
 is(script('remove-hosted') . install(), '', 'without the runs, the manual removes the rest and installs again');
 is(is_open(), 't', 'that opens the installation to all roles');
 $owner->must('CALL lease_internal.lock_down()');

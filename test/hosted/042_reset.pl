@@ -100,14 +100,19 @@ for my $level ('repeatable read', 'serializable')
 	is(run_behind_another($level), '', "$level: a run succeeds in silence while another resets the privileges");
 	is(may_call_private_routines(), 'f', "$level: the privileges are reset afterwards");
 
+	$node->safe_psql('postgres', 'GRANT pg_read_all_data TO pg_monitor') if $level eq 'serializable';    # It includes USAGE on every schema.
 	restore("ALTER ROLE tenant SET default_transaction_isolation = '$level'", '--no-acl', $dump);
 	like(script(), $warning, "$level: a single run announces the reset");
 	is(may_call_private_routines(), 'f', "$level: it closes the private routines");
 	$owner->must('ALTER ROLE tenant RESET ALL');
 }
+$node->safe_psql('postgres', 'REVOKE pg_read_all_data FROM pg_monitor');
 
 new_database();
 system_or_bail('pg_restore', '--no-acl', '--no-owner', '-d', $node->connstr($database), $dump);
+$node->safe_psql($database, 'ALTER FUNCTION lease_recovery_end OWNER TO app');
+like(Lease::Hosted::script($node, $database, 'lease-hosted'), qr/ERROR: .*lease_recovery_end.*need one owner/s, 'a superuser runs no routine of another role');
+$node->safe_psql($database, 'ALTER FUNCTION lease_recovery_end OWNER TO CURRENT_USER');
 $node->safe_psql($database, join ';', map { "ALTER TABLE $_ OWNER TO app" } qw(dist_lock dist_lock_note dist_lock_run));
 like(Lease::Hosted::script($node, $database, 'lease-hosted'), qr/$warning(?!.*status)/s, 'a superuser resets the privileges after giving away the tables');
 is($app->query(q{SELECT lease_try_once('job', 'a', '1 h', 'key') > 0}), 't', 'calls work with these tables');
