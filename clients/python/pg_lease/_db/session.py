@@ -85,7 +85,7 @@ class Session:
         self.is_reusable = True
         self.is_outdated = False  # If this is set, all connections to that server are suspect.
         self.idle_since = 0.0
-        self.was_cancelled = False  # A cancel request was sent for the latest statement.
+        self.was_cancelled = False  # A cancel request may have reached the latest statement.
         self._process = process
         self._lock = threading.Lock()
         self._until: float | None = None  # This is the deadline of the current statement.
@@ -219,7 +219,8 @@ class Session:
             return None
 
     def _send(self, request: Any, until: float) -> str | None:
-        sent, self.was_cancelled = clock(), False
+        sent = clock()
+        self.was_cancelled = bool(self._cancel_request and not self._cancel_request.is_set)
         try:
             self._until = until
             self._process.clock.set(self._disconnect_if_late, until)
