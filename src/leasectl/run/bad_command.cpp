@@ -10,8 +10,9 @@ namespace leasectl {
 
 namespace {
 
-constexpr const char *script_hint = "to run a shell command, move all of it into a bash script "
-                                    "that starts with \"set -eo pipefail\", and run that script";
+constexpr const char *script_hint =
+    "to run a shell command, move all of it into a script with \"#!/bin/bash\" and "
+    "\"set -eo pipefail\", and put only the script's name after \"--\"";
 
 // Returns whether this is one of the shell's own commands with which cron lines often begin.
 bool is_builtin(const std::string &program) {
