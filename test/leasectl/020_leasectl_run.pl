@@ -64,7 +64,7 @@ for my $case ([ "$dir/data", 126 ], [ $dir, 126 ], [ 'no-such-program', 127 ], [
 	free('x', 'the lease is released, and not kept for a command that was not run');
 }
 
-my $script_hint = qr/^leasectl: to run a shell command, move all of it into a script with .* "set -eo pipefail"/m;
+my $script_hint = qr/^leasectl: to run a shell command, move all of it into an executable bash script with "set -eo pipefail"/m;
 for my $line ('true && true', 'cd /;true', 'A=1 true', 'true >/dev/null', "true #" . 'x' x 300)
 {
 	like((leasectl('run', 'x', $line))[2], $script_hint, 'a hint for ' . substr $line, 0, 20);

@@ -11,7 +11,7 @@ namespace leasectl {
 namespace {
 
 constexpr const char *script_hint =
-    "to run a shell command, move all of it into a script with \"#!/bin/bash\" and "
+    "to run a shell command, move all of it into an executable bash script with "
     "\"set -eo pipefail\", and put only the script's name after \"--\"";
 
 // Returns whether this is one of the shell's own commands with which cron lines often begin.
