@@ -340,6 +340,21 @@ my %scenarios = (
 		my $advice = 'it must still be released, or renewals may keep others from acquiring it';
 		$s->wait_until(sub { $probe->messages =~ /lost lease "job": .+; $advice$/m }, 'the loss is logged with the advice');
 	}, load => 0.25, needs => 'renews_lost', libraries => 1.9 ],
+	127 => [ 'a process that gets no processor until its renewal has timed out keeps its lease', 16, sub {
+		my ($s) = @_;
+		my $relay = $s->relay;
+		my $jobs = $s->jobs;
+		$jobs->hold('job', ttl => 15);
+		$relay->order('slow 0.5');
+		$s->await_renewal('job');
+		$jobs->{probe}->signal('STOP');
+		$relay->order('slow 0');
+		$s->pause(3);    # The response arrives meanwhile, and the renewal times out after 2.5 s.
+		$jobs->{probe}->signal('CONT');
+		$s->await_renewal('job');
+		$s->pause(7);    # This outlasts the ttl of the acquisition.
+		$jobs->finish('job');
+	}, load => 0.1, libraries => 1.9 ],
 );
 
 sub scenarios { return %scenarios }
