@@ -38,6 +38,10 @@ while ($promises =~ /^## (\S+): (.*)$/mg)
 	my ($page, $section) = ($1, $2);
 	like(text_of($page), qr/^## \Q$section\E$/m, "$page has the section $section, whose promises have tests");
 }
+my ($failovers) = text_of('test/README.md') =~ /^## Failover in the libraries$(.*?)^## /ms;
+my @listed = map { split /, / } $failovers =~ /\| ([\d, ]+) \|$/mg or die 'test/README.md lists no scenarios';
+my $scenarios = join '', map { text_of($_) } glob 'clients/conformance/lib/Conformance/Scenarios/*.pm';
+is_deeply([ grep { $scenarios !~ /^\t$_ => \[/m } @listed ], [], 'the scenarios of the promises exist');
 
 my $node = Lease::Node::make('manual');
 my $man_page = text_of('doc/leasectl.1.scd');
