@@ -2,8 +2,9 @@
 use strict;
 use warnings;
 use FindBin;
-use lib "$FindBin::Bin/../harness/lib";
+use lib "$FindBin::Bin/../harness/lib", "$FindBin::Bin/../../clients/conformance/lib";
 
+use Conformance::Scenarios;
 use Lease::Examples;
 use Lease::Node;
 use Lease::Odd;
@@ -40,8 +41,8 @@ while ($promises =~ /^## (\S+): (.*)$/mg)
 }
 my ($failovers) = text_of('test/README.md') =~ /^## Failover in the libraries$(.*?)^## /ms;
 my @listed = map { split /, / } $failovers =~ /\| ([\d, ]+) \|$/mg or die 'test/README.md lists no scenarios';
-my $scenarios = join '', map { text_of($_) } glob 'clients/conformance/lib/Conformance/Scenarios/*.pm';
-is_deeply([ grep { $scenarios !~ /^\t$_ => \[/m } @listed ], [], 'the scenarios of the promises exist');
+my %scenarios = Conformance::Scenarios::all();
+is_deeply([ grep { !$scenarios{$_} } @listed ], [], 'the scenarios of the promises exist');
 
 my $node = Lease::Node::make('manual');
 my $man_page = text_of('doc/leasectl.1.scd');
