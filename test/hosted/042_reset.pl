@@ -73,11 +73,12 @@ $owner->must('DROP TABLE dist_lock CASCADE');
 like(script(), $warning, 'the script resets the privileges if dist_lock was dropped too');
 is($app->query(q{SELECT lease_break('job')}), '42501', 'so no other role may break leases');
 
+my $plain = slurp_file("$Lease::Hosted::top/sql/lease-hosted-plain.sql");
+
 # Returns the error and the warnings of a run that takes its snapshot while another run is about to commit.
 sub run_behind_another
 {
 	my ($level) = @_;
-	my $plain = slurp_file("$Lease::Hosted::top/sql/lease-hosted-plain.sql");
 	my $second = Lease::Session->connect($node, database => $database, user => 'tenant', default_transaction_isolation => $level);
 	my $settings = q{SELECT current_setting('search_path'), current_setting('lock_timeout')};
 	my $before = $second->must($settings);
@@ -100,13 +101,34 @@ for my $level ('repeatable read', 'serializable')
 	is(run_behind_another($level), '', "$level: a run succeeds in silence while another resets the privileges");
 	is(may_call_private_routines(), 'f', "$level: the privileges are reset afterwards");
 
-	$node->safe_psql('postgres', 'GRANT pg_read_all_data TO pg_monitor') if $level eq 'serializable';    # It includes USAGE on every schema.
+	restore('CREATE SCHEMA lease_internal', @schemas, $dump);
+	is(run_behind_another($level), '', "$level: it also does so after a restore of single schemas");
+
 	restore("ALTER ROLE tenant SET default_transaction_isolation = '$level'", '--no-acl', $dump);
 	like(script(), $warning, "$level: a single run announces the reset");
 	is(may_call_private_routines(), 'f', "$level: it closes the private routines");
 	$owner->must('ALTER ROLE tenant RESET ALL');
 }
-$node->safe_psql('postgres', 'REVOKE pg_read_all_data FROM pg_monitor');
+
+# Each of these roles has USAGE on lease_internal, which must not look like the grant of a concurrent run.
+$owner->must(q{ALTER ROLE tenant SET default_transaction_isolation = 'serializable'});
+for my $role (qw(pg_read_all_data pg_write_all_data tenant))
+{
+	$node->safe_psql('postgres', "GRANT $role TO pg_monitor");
+	restore('SELECT', '--no-acl', $dump);
+	like(script(), $warning, "pg_monitor inherits from $role: a run resets the privileges after --no-acl");
+	restore('CREATE SCHEMA lease_internal', @schemas, $dump);
+	like(script(), $warning, "pg_monitor inherits from $role: a run resets them after --schema");
+	$node->safe_psql('postgres', "REVOKE $role FROM pg_monitor");
+}
+$owner->must('ALTER ROLE tenant RESET ALL');
+
+restore('SELECT', '--no-acl', $dump);
+my $late = Lease::Session->connect($node, database => $database, user => 'tenant');
+$late->must('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT');
+$owner->must('GRANT USAGE ON SCHEMA lease_internal TO PUBLIC');
+$late->must("$plain; COMMIT");
+is(may_call_private_routines(), 'f', 'a grant after the snapshot does not prevent the reset');
 
 new_database();
 system_or_bail('pg_restore', '--no-acl', '--no-owner', '-d', $node->connstr($database), $dump);
