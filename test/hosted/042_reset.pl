@@ -102,7 +102,7 @@ for my $level ('repeatable read', 'serializable')
 	is(may_call_private_routines(), 'f', "$level: the privileges are reset afterwards");
 
 	restore('CREATE SCHEMA lease_internal', @schemas, $dump);
-	is(run_behind_another($level), '', "$level: it also does so after a restore of single schemas");
+	is(run_behind_another($level), '', "$level: a run behind another succeeds in silence after --schema too");
 
 	restore("ALTER ROLE tenant SET default_transaction_isolation = '$level'", '--no-acl', $dump);
 	like(script(), $warning, "$level: a single run announces the reset");
@@ -117,6 +117,7 @@ for my $role (qw(pg_read_all_data pg_write_all_data tenant))
 	$node->safe_psql('postgres', "GRANT $role TO pg_monitor");
 	restore('SELECT', '--no-acl', $dump);
 	like(script(), $warning, "pg_monitor inherits from $role: a run resets the privileges after --no-acl");
+	is(may_call_private_routines(), 'f', "pg_monitor inherits from $role: it closes the private routines");
 	restore('CREATE SCHEMA lease_internal', @schemas, $dump);
 	like(script(), $warning, "pg_monitor inherits from $role: a run resets them after --schema");
 	$node->safe_psql('postgres', "REVOKE $role FROM pg_monitor");
