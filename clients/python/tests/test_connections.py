@@ -301,6 +301,7 @@ def test_unusable_source_or_limit_is_refused_at_once(db):
     simple = psycopg2.pool.SimpleConnectionPool(0, 1, DSN)
     for source in (db, engine, simple, psycopg.AsyncConnection.connect):
         pytest.raises(TypeError, Leases, source)
+    pytest.raises(TypeError, Leases, sqlalchemy.create_engine("sqlite://")).match("psycopg")
     pytest.raises(TypeError, Leases(object).acquire, "k")
     pytest.raises(ValueError, Leases, connections=0)
     pytest.raises(ValueError, Leases, waits=-1)

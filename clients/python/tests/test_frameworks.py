@@ -13,6 +13,7 @@ import sqlalchemy
 from asgiref.sync import async_to_sync, sync_to_async
 from django.conf import settings
 from django.db import DatabaseError, connection, transaction
+from django.db.backends.postgresql import base as postgresql
 from django.http import HttpResponse
 from django.test import Client
 from django.urls import path
@@ -20,7 +21,7 @@ from shop.settings import DATABASES
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
-from helpers import DSN, ENVIRONMENT, database, fences, program, python, sql, state, until
+from helpers import DSN, ENVIRONMENT, database, fences, nothing, program, python, sql, state, until
 from pg_lease import Error, Leases, Lost, aio
 
 settings.configure(DATABASES=DATABASES, ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
@@ -71,6 +72,43 @@ def test_async_lease_fences_the_atomic_block_of_django():
         assert fences() == 1
 
     assert async_to_sync(aio.Leases(connection).run)("k", work)
+
+
+def test_django_on_sqlite_fails_only_at_a_call_and_without_a_retry():
+    result = program("""
+        import asyncio, pathlib, unittest
+        import django
+        from django.conf import settings
+        from django.db import connection
+        from pg_lease import Leases, aio
+
+        leases, async_leases = Leases(connection), aio.Leases(connection)
+        sqlite = {"ENGINE": "django.db.backends.sqlite3", "NAME": pathlib.Path(":memory:")}
+        settings.configure(DATABASES={"default": sqlite})
+        django.setup()
+        job = Leases(connection).exclusive("k", wait=600)(print)
+        assert connection.cursor().execute("SELECT 1").fetchone() == (1,)
+
+        for call in (
+            job,
+            lambda: leases.try_acquire("k"),
+            lambda: leases.run("k", print, once="key", wait=600),
+            lambda: leases.release_all("owner"),
+            lambda: asyncio.run(async_leases.run("k", print)),
+            lambda: asyncio.run(async_leases.run("k", print, wait=600)),
+        ):
+            message = "^Leases needs a PostgreSQL database, not SQLite$"
+            unittest.TestCase().assertRaisesRegex(TypeError, message, call)
+    """)
+    assert not result.stderr
+
+
+def test_backend_derived_from_djangos_may_report_another_vendor():
+    class Derived(postgresql.DatabaseWrapper):
+        vendor, display_name = "yugabyte", "YugabyteDB"
+
+    with Leases(Derived(connection.settings_dict)) as leases:
+        assert leases.run("k", nothing)
 
 
 def test_djangos_runner_tests_the_example_and_drops_its_database():
