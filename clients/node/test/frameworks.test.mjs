@@ -5,10 +5,13 @@ import { readFileSync } from 'node:fs';
 import { after, test } from 'node:test';
 import { PrismaPg } from '@prisma/adapter-pg';
 import axios from 'axios';
+import { sql as drizzleSql } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/node-postgres';
+import { drizzle as drizzleOnPostgresJs } from 'drizzle-orm/postgres-js';
 import makeKnex from 'knex';
 import pg from 'pg';
 import oldPg from 'pg-oldest';
+import postgres from 'postgres';
 import { DataSource } from 'typeorm';
 
 import { Leases, Lost } from 'pg-lease';
@@ -48,9 +51,11 @@ const prisma8 = prisma8Of(pool);
 const prisma8WithCursors = prisma8Of(pool, { cursor: {} });
 const knex = makeKnex({ client: 'pg', connection: { database } });
 const orm = drizzle(pool);
+const ormOnPostgresJs = drizzleOnPostgresJs(postgres({ database }));
 const typeorm = await new DataSource({ type: 'postgres', database }).initialize();
 const oldPool = new oldPg.Pool({ database });
 after(() => Promise.all([knex.destroy(), typeorm.destroy(), prisma.$disconnect(), oldPool.end()]));
+after(() => ormOnPostgresJs.$client.end());
 
 const wrap = (client) => ({ query: (text, values) => client.query(text, values) });
 const query = (client, text) => client.query(text);
@@ -151,6 +156,33 @@ for (const name of ['Knex', 'Drizzle', 'TypeORM'])
     await until(`SELECT state = 'free' FROM leases WHERE name = 'quiet ${name}'`);
     assert.equal(countErrors(), before);
   });
+
+test('Drizzle on postgres.js: the error says that Drizzle needs pg', async () => {
+  const expected = { name: 'TypeError', message: /Drizzle needs pg, not postgres\.js/ };
+  const run = leases.run('postgres.js', { once: 'rejected' }, async (lease) => {
+    await assert.rejects(lease.setNote(ormOnPostgresJs, 'note'), expected);
+    await ormOnPostgresJs.transaction((transaction) => assert.rejects(lease.fence(transaction), expected));
+    await ormOnPostgresJs.transaction((transaction) => lease.finish(transaction));
+  });
+  await assert.rejects(run, expected);
+});
+
+test('Drizzle on postgres.js: lease_run_finish in SQL counts only with its commit', async () => {
+  const run = (beforeCommit) =>
+    leases.run('finish in SQL', { once: 'key', attempts: 3 }, ({ name, token }) =>
+      ormOnPostgresJs.transaction(async (transaction) => {
+        await transaction.execute(drizzleSql`SELECT lease_fence(${name}, ${token})`);
+        await transaction.execute(drizzleSql`SELECT lease_run_finish(${name}, ${token})`);
+        beforeCommit?.(transaction);
+      }),
+    );
+  await assert.rejects(
+    run((transaction) => transaction.rollback()),
+    /Rollback/,
+  );
+  assert.equal(await run(), true);
+  assert.equal(await run(fail), false);
+});
 
 test('a later transaction of the same client does not end the call before its release', async () => {
   await leases.run('reused client', async (lease) => {
