@@ -1,1 +1,2 @@
-leasectl watch leader --exec './follow "$LEASE_STATE" "$LEASE_OWNER"'
+# follow.sh
+exec leasectl watch leader --exec './follow "$LEASE_STATE" "$LEASE_OWNER"'

@@ -1,2 +1,2 @@
 DATA_SOURCE_NAME='host=/var/run/postgresql dbname=jobs user=monitor' \
-    prometheus-postgres-exporter --extend.query-path=monitoring/queries.yml
+    exec prometheus-postgres-exporter --extend.query-path=monitoring/queries.yml

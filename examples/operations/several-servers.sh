@@ -4,4 +4,4 @@ server_of() {
         echo "$(printf '%s %s' "$server" "$1" | sha256sum) $server"
     done | LC_ALL=C sort | sed -n '$s/.* //p'
 }
-PGSERVICE=$(server_of report) leasectl run report --ttl 30s -- ./report
+PGSERVICE=$(server_of report) exec leasectl run report --ttl 30s -- ./report

@@ -71,7 +71,7 @@ my $connection = join ' ', 'host=' . $node->host, 'port=' . $node->port, 'dbname
 is($start =~ s/^DATA_SOURCE_NAME='[^']*'/DATA_SOURCE_NAME='$connection'/, 1, 'the example names the database');
 is($start =~ s{=monitoring/}{=$monitoring/}, 1, 'and the queries');
 $start =~ s/\n\z/ --web.listen-address=$url{exporter}\n/;
-my $exporter = background('exporter', 'sh', '-c', "exec env $start");
+my $exporter = background('exporter', 'sh', '-c', $start);
 
 # Leases in each state
 my @sessions = map { Lease::Session->connect($node) } 1 .. 7;

@@ -116,7 +116,7 @@ sub until_true
 	file('lead', "#!/bin/sh\nhostname >>led\necho held \$LEASE_OWNER >>owners\nexec sleep 1000\n");
 	file('follow', "#!/bin/sh\necho \"\$1 \$2\" >>followed\n");
 	file('leader.sh', $leader);
-	my $follow = start('proxy', "exec $follower");
+	my $follow = start('proxy', $follower);
 	my $run = 'setsid bash leader.sh & echo $! >>pid-$(hostname); wait';
 	my $one = start('node-a', $run);
 	ok(until_true(sub { join(' ', lines('led')) eq 'node-a' }), 'leader: the first one leads');

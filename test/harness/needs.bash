@@ -127,6 +127,7 @@ missing_optional() {
     [ "$1" = test ] || return 0
     ! wanted tap server chaos || missing_repack
     ! wanted tap examples || [ -e "$("$PG_CONFIG" --pkglibdir)/pg_cron.so" ] || echo "postgresql-$major-cron"
+    ! wanted tap examples || programs busybox dash supervisord:supervisor
     ! wanted tap server leasectl hosted drivers conformance pools || programs pgbouncer
     ! wanted tap leasectl || programs nroff:groff-base
     ! wanted drivers || missing_drivers
