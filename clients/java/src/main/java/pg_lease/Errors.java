@@ -1,6 +1,7 @@
 package pg_lease;
 
 import java.sql.SQLException;
+import java.sql.SQLWarning;
 import java.util.Objects;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
@@ -51,6 +52,21 @@ final class Errors {
   static boolean isDroppedRole(SQLException error) {
     return error instanceof PSQLException psql && psql.getServerErrorMessage() != null
         && "GetUserNameFromId".equals(psql.getServerErrorMessage().getRoutine());
+  }
+
+  /**
+   * Returns whether the server has warned that a commit stopped waiting for a synchronous standby.
+   * Only the routine identifies that warning, because its text is translated. Reflection also finds
+   * it if an application server has loaded its own copy of the driver.
+   */
+  static boolean hasCancelledStandbyWait(SQLWarning first) {
+    for (SQLWarning warning = first; warning != null; warning = warning.getNextWarning()) {
+      Object message = Getters.get(warning, "getServerErrorMessage");
+      if (message != null && "SyncRepWaitForLSN".equals(Getters.get(message, "getRoutine"))) {
+        return true;
+      }
+    }
+    return false;
   }
 
   /** The error of a full or closed pool has no SQLSTATE. */

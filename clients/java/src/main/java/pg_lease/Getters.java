@@ -2,7 +2,7 @@ package pg_lease;
 
 import java.lang.reflect.Method;
 
-/** Calls the public getters of a pool by reflection, because the library depends on no pool. */
+/** Calls public getters by reflection, for classes that the library cannot link to, like pools. */
 final class Getters {
   private Getters() {
   }

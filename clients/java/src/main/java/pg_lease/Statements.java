@@ -178,6 +178,10 @@ final class Statements {
       RELEASE_ASYNC, Feature.ASYNC_RELEASE,
       RELEASE_EACH_ASYNC, Feature.ASYNC_RELEASE);
 
+  // These statements end a job, so a failover that loses them cannot create a second holder.
+  private static final Set<String> ENDINGS = Set.of(RELEASE, RELEASE_SEVERAL, RELEASE_EACH,
+      RELEASE_ASYNC, RELEASE_EACH_ASYNC, RELEASE_ALL, RUN_FINISH);
+
   private final String schema; // The name is already quoted.
   private final Set<Feature> features;
   private final Map<String, String> texts = new ConcurrentHashMap<>();
@@ -197,6 +201,11 @@ final class Statements {
     List<Object> functions = List.of(found).subList(1, found.length);
     features.removeIf(feature -> !functions.containsAll(feature.functions));
     return new Statements((String) found[0], features);
+  }
+
+  /** Returns whether the result is in doubt unless a synchronous standby has the commit. */
+  static boolean needsStandby(String statement) {
+    return !ENDINGS.contains(statement);
   }
 
   boolean has(Feature feature) {
