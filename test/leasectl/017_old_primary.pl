@@ -6,7 +6,9 @@ use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Ctl;
+use Lease::Examples;
 use Lease::Node;
+use Lease::Session;
 use Test::More;
 
 my $ttl = '6s';
@@ -32,6 +34,29 @@ my $safe = fail_over('synchronous');
 is($safe->{holder}->status, 76, 'the holder on the old primary loses its lease');
 cmp_ok(Lease::Ctl::last_tick($safe->{ticks}), '<', $safe->{next_start}, 'its job stops before the next one starts');
 $_->stop for @{ $safe->{servers} };
+
+subtest 'end-stall.sql starts no job whose grant waits for the standby' => sub {
+	my $primary = Lease::Node::make('stall', streaming => 1);
+	my $standby = Lease::Node::standby_of($primary, 'stall_standby', synchronous => 1);
+	my ($look, $holder) = map { Lease::Session->connect($primary) } 1, 2;
+	my $stalled = sub { $look->must(q{SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ 'lease_acquire'}) };
+	$look->must(q{SELECT lease_try('job', 'first', '1 h')});
+	my $waiter = Lease::Ctl::start($primary, qw(run job --ttl 5min --wait forever -- echo started));
+	$primary->poll_query_until('postgres', q{SELECT waiters = 1 FROM leases}) or die $waiter->err;
+	$standby->stop;
+	# With the hosted script, the release waits for the standby too.
+	$holder->send(q{SELECT lease_release('job', 'first')});
+	my $commit_release = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $holder->{pid} AND wait_event = 'SyncRep'";
+	my $pid;
+	Lease::Ctl::wait_for(sub { $look->must($commit_release); $pid = $stalled->() }) or die 'the grant does not wait for the standby';
+
+	$look->must(examples('leader/end-stall.sql'));
+	ok(Lease::Ctl::wait_for(sub { $waiter->out || ($stalled->() || $pid) != $pid }), 'the statement ends the wait');
+	is($waiter->out, '', 'the job does not start');
+	$standby->start;
+	is($waiter->status, 0, 'it runs once the standby is back');
+	$_->stop for $primary, $standby;
+};
 
 SKIP:
 {

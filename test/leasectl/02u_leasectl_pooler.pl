@@ -161,7 +161,7 @@ subtest 'long waits' => sub {
 	$console->must('RESUME');
 	await_waiters('turn', 1);
 	sql(q{SELECT lease_release('turn', 'first')});
-	is($waiter->status, 0, 'the cancelled waiter joins the queue again, and gets the lease');
+	is($waiter->status, 0, 'the terminated waiter joins the queue again, and gets the lease');
 };
 
 my $refused = pooled(qw(run refused --ttl 5s sh -c), 'echo on; exec sleep 999');

@@ -6,6 +6,7 @@ use strict;
 use warnings;
 
 use FindBin;
+use Lease::Examples;
 use PostgreSQL::Test::Utils qw(append_to_file);
 
 my $is_stalled = q{wait_event = 'SyncRep'};
@@ -153,6 +154,17 @@ my %scenarios = (
 		$jobs->close_leases;    # This writes the rest of the log.
 		$s->expect(!$jobs->messages_like('may be free'), 'no such warning');
 	}, load => 0.25, libraries => 1.9 ],
+	128 => [ 'end-stall.sql starts no job whose grant waits for the standby, and its waiter continues', 3, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs;
+		my $waiter = stall_grant_to_waiter($s, $jobs, wait => 150);
+		my $pid = $s->sql("SELECT pid FROM pg_stat_activity WHERE $waiter");
+		$s->sql(examples('leader/end-stall.sql'));
+		$s->wait_until(sub { $jobs->clock(held => 'job') || $s->sessions("$is_stalled AND pid <> $pid") }, 'the job starts, or a retry stalls');
+		$s->expect(!$jobs->clock(held => 'job'), 'the job does not start');
+		$s->configure_server(synchronous_standby_names => '');
+		$jobs->finish('job');
+	}, @options, libraries => '1.9.3' ],
 );
 
 sub scenarios { return %scenarios }
