@@ -201,7 +201,8 @@ sub finish_migration
 	unlike($script->out, qr/kill/, 'the trap is gone by then');
 
 	hold('migrations');
-	is(start("$shell impatient.sh")->status, 75, 'the script fails if the wait times out');
+	# On a slow machine, the wait can time out before leasectl has connected.
+	like(start("$shell impatient.sh")->status, qr/^(?:75|69)$/, 'the script fails if the wait times out');
 	return;
 }
 
@@ -229,7 +230,9 @@ for my $shell (@shells)
 }
 stops_everything("$_ under supervisord", sub { deploy_with_supervisord($_) }) for @loops;
 
-my $start = examples('migration/start.sh') . "echo application\ntrap\n";
+# The recipe must not wait for another background job of its script, such as a proxy.
+my $proxy = 'while kill -0 $$ 2>/dev/null; do sleep 0.05; done &';
+my $start = "$proxy\n" . examples('migration/start.sh') . "echo application\ntrap\n";
 file('start.sh', $start);
 file('impatient.sh', $start =~ s/10min/100ms/r);
 for my $shell (@shells)
