@@ -20,14 +20,7 @@ local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres'
 delete @ENV{qw(PGUSER PGAPPNAME)};
 
 # Creates a file for the recipes. It is executable if it begins like a program.
-sub file
-{
-	my ($name, $text) = @_;
-	unlink "$dir/$name";
-	append_to_file("$dir/$name", $text);
-	chmod 0755, "$dir/$name" or die $!;
-	return;
-}
+sub file { my ($name, $text) = @_; return write_executable("$dir/$name", $text) }
 
 # Returns the lines of a file so far.
 sub lines { my ($name) = @_; return -e "$dir/$name" ? split /\n/, slurp_file("$dir/$name") : (); }

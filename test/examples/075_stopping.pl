@@ -28,14 +28,7 @@ my @shells = ('dash', 'bash', 'busybox sh');
 my @loops = qw(leader.sh pooled.sh);
 my $unshare = 'unshare --user --map-root-user --pid --fork --mount-proc';
 
-sub file
-{
-	my ($name, $text) = @_;
-	unlink "$dir/$name";
-	append_to_file("$dir/$name", $text);
-	chmod 0755, "$dir/$name" or die $!;
-	return;
-}
+sub file { my ($name, $text) = @_; return write_executable("$dir/$name", $text) }
 
 # Creates a program that prints this word and its process ID, and runs until it is stopped. It then exits with 0.
 sub program
@@ -86,21 +79,22 @@ sub stops_everything
 	return;
 }
 
-sub stop_loop
+# Runs a script on two nodes, and stops both. Its command must be a program() that prints the name of the lease.
+sub stop_nodes
 {
-	my ($loop, $shell, $stop) = @_;
+	my ($shell, $script, $stop, $name, $status) = @_;
 	skip_without($shell, $stop);
-	my ($leader, $stop_leader) = $stops{$stop}->("$shell $loop");
-	$leader->prints(qr/^lead \d+$/m) or die $leader->err;
-	my ($waiter, $stop_waiter) = $stops{$stop}->("$shell $loop");
+	my ($holder, $stop_holder) = $stops{$stop}->("$shell $script");
+	$holder->prints(qr/^$name \d+$/m) or die $holder->err;
+	my ($waiter, $stop_waiter) = $stops{$stop}->("$shell $script");
 	has_waiters(1) or die $waiter->err;
 
 	$stop_waiter->();
-	is($waiter->status, 0, 'the script of a waiting node exits');
-	$stop_leader->();
-	is($leader->status, 0, "the leader's script exits");
-	is(lease('leader', 'state, last_end'), 'free|released', 'the lease has been released by then');
-	like($leader->out . $waiter->out, qr/\Alead \d+\nlead stops\n\z/, 'the leader was told to stop, and did not start again');
+	is($waiter->status, $status, "the waiter's script exits with $status");
+	$stop_holder->();
+	is($holder->status, $status, "the holder's script exits with $status");
+	is(lease($name, 'state, last_end'), 'free|released', 'the lease has been released by then');
+	like($holder->out . $waiter->out, qr/\A$name \d+\n$name stops\n\z/, 'the command was told to stop, and nothing started afterwards');
 	return;
 }
 
@@ -119,8 +113,8 @@ sub restart_leaders
 	}
 	my $await_leader = sub {
 		my ($script, $number) = @_;
-		Lease::Ctl::wait_for(sub { (() = $script->out =~ /^lead \d+$/mg) >= $number });
-		return ($script->out =~ /^lead (\d+)$/mg)[ $number - 1 ];
+		Lease::Ctl::wait_for(sub { (() = $script->out =~ /^leader \d+$/mg) >= $number });
+		return ($script->out =~ /^leader (\d+)$/mg)[ $number - 1 ];
 	};
 	kill KILL => $await_leader->($_, 1) // die $_->err for values %scripts;
 	for my $database (sort keys %scripts)
@@ -169,24 +163,6 @@ sub deploy_with_supervisord
 	return;
 }
 
-sub interrupt_migration
-{
-	my ($shell, $stop) = @_;
-	skip_without($shell, $stop);
-	my ($migrating, $stop_migrating) = $stops{$stop}->("$shell start.sh");
-	$migrating->prints(qr/^migrate \d+$/m) or die $migrating->err;
-	my ($waiter, $stop_waiter) = $stops{$stop}->("$shell start.sh");
-	has_waiters(1) or die $waiter->err;
-
-	$stop_waiter->();
-	is($waiter->status, 1, 'the script of a waiting node fails');
-	$stop_migrating->();
-	is($migrating->status, 1, 'the script of the migrating node fails, although the migration exits with 0');
-	is(lease('migrations', 'state, last_end'), 'free|released', 'the lease has been released by then');
-	like($migrating->out . $waiter->out, qr/\Amigrate \d+\nmigrate stops\n\z/, 'the migration stops, and the application does not start');
-	return;
-}
-
 sub finish_migration
 {
 	my ($shell) = @_;
@@ -219,12 +195,12 @@ sub stop_command
 }
 
 file($_, examples("leader/$_")) for @loops;
-program('lead', 'lead');
+program('lead', 'leader');
 for my $shell (@shells)
 {
 	for my $loop (@loops)
 	{
-		stops_everything("$loop in $shell, $_", sub { stop_loop($loop, $shell, $_) }) for sort keys %stops;
+		stops_everything("$loop in $shell, $_", sub { stop_nodes($shell, $loop, $_, 'leader', 0) }) for sort keys %stops;
 	}
 	stops_everything("the loops in $shell restart their leader", sub { restart_leaders($shell) });
 }
@@ -237,8 +213,8 @@ file('start.sh', $start);
 file('impatient.sh', $start =~ s/10min/100ms/r);
 for my $shell (@shells)
 {
-	program('migrate', 'migrate');
-	stops_everything("a migration in $shell, $_", sub { interrupt_migration($shell, $_) }) for sort keys %stops;
+	program('migrate', 'migrations');
+	stops_everything("a migration in $shell, $_", sub { stop_nodes($shell, 'start.sh', $_, 'migrations', 1) }) for sort keys %stops;
 	stops_everything("a migration in $shell that is not interrupted", sub { finish_migration($shell) });
 }
 
