@@ -8,7 +8,7 @@
     <dependency>
       <groupId>pg-lease</groupId>
       <artifactId>pg-lease</artifactId>
-      <version>1.9.4</version>
+      <version>1.9.5</version>
     </dependency>
     <dependency>
       <groupId>org.postgresql</groupId>
