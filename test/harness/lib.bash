@@ -15,6 +15,15 @@ find_server() {
     export PG_CONFIG BINDIR
 }
 
+# Exits if PG_CONFIG belongs to a server that is too old. src/server.hpp says so too, but that would scroll away in the
+# log of a parallel build.
+refuse_old_server() {
+    local version
+    version=$("$PG_CONFIG" --version 2>/dev/null) || return 0
+    [[ ! $version =~ ^PostgreSQL\ ([0-9]+) ]] || [ "${BASH_REMATCH[1]}" -ge 15 ] ||
+        die "lease needs PostgreSQL 15 or later, but $PG_CONFIG belongs to $version." 'Select a newer server with PG_CONFIG=path.'
+}
+
 # Runs a command; a signal to us goes on to it and, when it has ended, ends us, too:
 # what our EXIT trap then cleans up is no longer in use.
 guarded() {
