@@ -1,5 +1,6 @@
 # README's first 60 lines are enough for a new user. Its SQL runs from top to bottom in one database, and the
-# apt-get of doc/install.md leaves an installed server alone. test/package/readme runs the other commands.
+# apt-get of doc/install.md leaves an installed server alone. test/pgxs/first_commands.sh and test/package/readme run the
+# other commands.
 use strict;
 use warnings;
 use FindBin;

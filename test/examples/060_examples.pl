@@ -30,7 +30,7 @@ my ($parts) = $ci =~ /^parts=\((.+)\)$/m or die '.ci/run lists no parts';
 is_deeply([ text_of('.github/workflows/test.yml') =~ /part: \[(.*)\]/ ], [ $parts =~ s/ /, /gr ], 'the GitHub workflow runs each part of .ci/run');
 my ($install) = examples('first/install.sh');
 my $build = text_of('test/pgxs/build.sh');
-is_deeply([ grep { $build !~ /^ok .*\b$_\b/m } $install =~ /^(?:sudo )?(make(?: [a-z]+\b(?!=))?)/mg ], [], 'README: installing is what its test does');
+is_deeply([ grep { $build !~ /^ok .*\b$_\b/m } $install =~ /(?:^|sudo )(make(?: [a-z]+\b(?!=))?)/mg ], [], 'README: installing is what its test does');
 is_deeply([ grep { $build !~ /\b$_=/ } $install =~ / ([a-z]+)=/g ], [], 'by these variables');
 my $alone = examples('setup/leasectl-only.sh');
 is_deeply([ grep { $build !~ /^ok .*\b$_\b/m } $alone =~ /^(?:sudo )?(make [a-z-]+)/mg ], [], 'the build test runs the commands that install leasectl alone');
