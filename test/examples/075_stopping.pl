@@ -158,6 +158,9 @@ sub deploy_with_supervisord
 	Lease::Ctl::wait_for(sub { slurp_file("$dir/output") =~ /^new/m });
 	like(slurp_file("$dir/output"), qr/\Aold \d+\nold stops\nnew \d+\n\z/, 'the old version stops, and the new one leads');
 	is(lease('leader', 'last_end'), 'released', 'the old version has released the lease');
+
+	is(start('supervisorctl -c supervisord.conf signal HUP leader')->status, 0, 'supervisorctl sends HUP');
+	ok(Lease::Ctl::wait_for(sub { slurp_file("$dir/output") =~ /^new stops\nnew \d+$/m }), 'supervisord starts the script again');
 	$supervisord->signal('TERM');
 	is($supervisord->status, 0, 'supervisord shuts down');
 	return;
