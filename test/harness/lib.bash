@@ -21,7 +21,7 @@ refuse_old_server() {
     local version
     version=$("$PG_CONFIG" --version 2>/dev/null) || return 0
     [[ ! $version =~ ^PostgreSQL\ ([0-9]+) ]] || [ "${BASH_REMATCH[1]}" -ge 15 ] ||
-        die "lease needs PostgreSQL 15 or later, but $PG_CONFIG belongs to $version." 'Select a newer server with PG_CONFIG=path.'
+        die "lease needs PostgreSQL 15 or later, but $PG_CONFIG belongs to $version." 'Select a newer server with PG_CONFIG=/path/to/pg_config.'
 }
 
 # Runs a command; a signal to us goes on to it and, when it has ended, ends us, too:
