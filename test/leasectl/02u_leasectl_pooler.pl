@@ -38,7 +38,7 @@ sub await_waiters
 sub stop
 {
 	my (@programs) = @_;
-	kill TERM => map { -$_->{pid} } @programs;
+	$_->signal('TERM') for @programs;
 	$_->status for @programs;
 	return;
 }
