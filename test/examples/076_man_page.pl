@@ -27,8 +27,7 @@ sub shell
 }
 
 # $dir stands for /usr/local/bin, which is not in cron's default PATH.
-my ($leasectl) = grep { -x } map { "$_/leasectl" } split /:/, $ENV{PATH};
-symlink $leasectl, "$dir/leasectl" or die $!;
+symlink Lease::Ctl::path(), "$dir/leasectl" or die $!;
 write_executable("$dir/report", "#!/bin/sh\necho reported\n");
 $crontab =~ s{/usr/local/bin}{$dir}g;
 my ($job) = $crontab =~ /^(?:\S+ ){5}(.*)$/m;

@@ -106,8 +106,7 @@ like((leasectl('--version'))[1], qr/^leasectl \d+\.\d+\.\d+\n/, '--version');
 SKIP:
 {
 	chomp(my ($bindir, $mandir) = map { scalar qx(pg_config --$_) } 'bindir', 'mandir');
-	my ($leasectl) = grep { -x "$_/leasectl" } split /:/, $ENV{PATH};
-	my $page = $leasectl =~ s/\Q$bindir\E$//r . "$mandir/man1/leasectl.1";
+	my $page = Lease::Ctl::path() =~ s{\Q$bindir\E/leasectl$}{}r . "$mandir/man1/leasectl.1";
 	skip 'scdoc or nroff is not installed', 3 if !-e $page || !grep { -x "$_/nroff" } split /:/, $ENV{PATH};
 	my $manual = join '', map { qx(nroff -c -man -rLL=${_}n '$page') } 60, 80, 100;
 	$manual =~ s/.\x08//g;

@@ -25,8 +25,7 @@ delete @ENV{qw(PGUSER PGAPPNAME)};
 mkdir "$dir/bin" or die $!;
 append_to_file("$dir/bin/nightly-report", "#!/bin/sh\necho \"\$LEASE_NAME \$LEASE_TOKEN\" >>$dir/reports\n");
 chmod 0755, "$dir/bin/nightly-report" or die $!;
-my ($leasectl) = grep { -x } map { "$_/leasectl" } split /:/, $ENV{PATH};
-symlink $leasectl, "$dir/bin/leasectl" or die $!;
+symlink Lease::Ctl::path(), "$dir/bin/leasectl" or die $!;
 sub reports { return -e "$dir/reports" ? split /\n/, slurp_file("$dir/reports") : () }
 
 # Starts the command line on five machines, like cron or systemd of root. Returns their exit statuses, sorted.

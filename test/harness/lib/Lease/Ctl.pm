@@ -14,6 +14,13 @@ our $count = 0;
 # A harness that was started by nohup has it ignored; a test that wants it so says it.
 $SIG{HUP} = 'DEFAULT';
 
+# Returns the file that the command "leasectl" runs.
+sub path
+{
+	my ($path) = grep { -x } map { "$_/leasectl" } split /:/, $ENV{PATH};
+	return $path;
+}
+
 # start($node, argument, ...): leasectl in a process group of its own. A hash
 # as the last argument sets variables of its environment. Its key `stderr` is a
 # handle that replaces the file for messages.
