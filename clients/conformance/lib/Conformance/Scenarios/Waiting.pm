@@ -148,9 +148,10 @@ my %scenarios = (
 		$jobs->run('job', ttl => 6, wait => 150);
 		$s->wait_until(sub { $s->waiting }, 'it queues');
 		$s->pause(12);
+		# Count before the release. If Go checks on its waiter just after the grant, it repeats the call and gets the same tenure.
+		$s->expect_is($s->calls('lease_acquire'), 1, 'how often it has queued');
 		$s->release;
 		$jobs->finish('job');
-		$s->expect_is($s->calls('lease_acquire'), 1, 'how often it has queued');
 	}, load => 0.1 ],
 	86 => [ 'by default, waits leave half of the server to other clients', 6, sub {
 		my ($s) = @_;
