@@ -148,7 +148,8 @@ my %scenarios = (
 		$jobs->run('job', ttl => 6, wait => 150);
 		$s->wait_until(sub { $s->waiting }, 'it queues');
 		$s->pause(12);
-		# Count before the release. If Go checks on its waiter just after the grant, it repeats the call and gets the same tenure.
+		# Count before the release, because the Go library checks once per TTL that the server is still running its wait.
+		# If that check comes just after the grant, the library calls lease_acquire again, which does no harm.
 		$s->expect_is($s->calls('lease_acquire'), 1, 'how often it has queued');
 		$s->release;
 		$jobs->finish('job');
