@@ -3,6 +3,7 @@
 #   version.pl next X.Y[.Z]   lists the current release in commits.txt, and starts that version
 #   version.pl release        dates and freezes the current version
 # Release X.Y.0 is called X.Y. A patch X.Y.Z keeps the extension's SQL version X.Y and its scripts.
+# A new X.Y deletes the install script of the outgoing version, which tests then take from the git history.
 # Invariant: a command that is refused changes nothing. No command commits, tags or uploads.
 use strict;
 use warnings;
@@ -152,6 +153,9 @@ sub start_packages
 sub start_sql
 {
 	my ($next) = @_;
+	my $outgoing = "sql/lease--$sql_version.sql";
+	unlink $outgoing or die "$outgoing: $!\n";
+	write_file('sql/released.sha256', read_file('sql/released.sha256') =~ s/^\w+  \Q$outgoing\E\n//mr);
 	set_version($next, %sql_version_in, %hosted_version_in);
 	write_file("sql/lease--$sql_version--$next.sql", <<~"END");
 		-- Updates lease from $sql_version to $next.

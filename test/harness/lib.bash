@@ -85,6 +85,16 @@ add_released_sources() {
     done < <(releases "$1")
 }
 
+# add_released_scripts TREE FOLDER: copies the install scripts of the releases in TREE/build into a server's folder of
+# extensions. Without them, CREATE EXTENSION .. VERSION would install 1.0 and update it.
+add_released_scripts() {
+    local version script
+    while read -r version _; do
+        script=$1/build/$version/sql/lease--$version.sql
+        [ ! -e "$script" ] || [ -e "$2/${script##*/}" ] || cp "$script" "$2/"
+    done < <(releases "$1")
+}
+
 # require_release VERSION: puts the sources of that release into build/VERSION of the current directory, or exits.
 require_release() {
     local versions

@@ -48,7 +48,8 @@ ok 'make install where a program goes elsewhere' make install DESTDIR="$dir/dest
     bindir=/opt/bin mandir=/opt/man completionsdir=/opt/completions
 ok 'it goes there' installed_in "$dir/dest-local" \
     /opt/bin/leasectl /opt/man/man1/leasectl.1 /opt/completions/leasectl
-ok 'make uninstall' make uninstall DESTDIR="$dir/dest-local" \
+touch "$dir/dest-local$("$PG_CONFIG" --sharedir)/extension/lease--1.9.sql"
+ok 'make uninstall, where an earlier version has left its install script' make uninstall DESTDIR="$dir/dest-local" \
     bindir=/opt/bin mandir=/opt/man completionsdir=/opt/completions
 ok 'no file is left' bash -c "! find '$dir/dest-local' -type f | grep ."
 ok 'without scdoc' make install SCDOC= DESTDIR="$dir/dest-plain"

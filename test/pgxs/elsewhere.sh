@@ -17,6 +17,14 @@ loads_from() {
         -c "SELECT lease_try('job', 'me', '1 h') AND strpos(pg_read_file('/proc/self/maps'), '$1/lease.so') > 0" | grep -x t
 }
 
+# Unlike the sandbox's server, this one has only the scripts that `make install` installs.
+creates_each_version() {
+    local versions
+    mapfile -t versions < <(releases . | cut -d ' ' -f 1 | cut -d . -f 1,2 | uniq)
+    printf "CREATE EXTENSION lease VERSION '%s'; SELECT extversion FROM pg_extension WHERE extname = 'lease'; DROP EXTENSION lease;" "${versions[@]}" |
+        TEMP_CONFIG=/dev/null test/harness/with-server psql -XAtq | diff - <(printf '%s\n' "${versions[@]}")
+}
+
 # has_files PREFIX SUBFOLDER: PREFIX has exactly the files of an installation.
 has_files() {
     diff <(cd "$1" && find . -type f | sort) <(printf './%s\n' "lib$2/lease.so" "${extension_files[@]/#/share$2/extension/}" \
@@ -46,4 +54,5 @@ fi
 ok 'make install DESTDIR=' make install DESTDIR="$dir/copy"
 ok 'the harness adds a copy of the server' copy_server "$dir/copy"
 BINDIR=$dir/copy$BINDIR ok 'the copy loads that build without any setting' loads_from "$dir/copy$("$PG_CONFIG" --pkglibdir)"
+BINDIR=$dir/copy$BINDIR ok 'CREATE EXTENSION .. VERSION reaches each earlier version without its install script' creates_each_version
 done_testing

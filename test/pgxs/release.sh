@@ -35,14 +35,15 @@ installs() { make -n install LEASECTL= | grep -E "install.* $1 "; }
 ! grep -qF '## [Unreleased]' CHANGELOG.md || { describe_version && make -s release >/dev/null; }
 release=$(sed -n 's/^   "version": "\(.*\)",$/\1/p' META.json)
 git init -q && commit
-for next in '' 9 9.0.0 9.0.1 9.01 1.0 "$version" "$release" "$version.99"; do
+for next in '' 9 9.0.0 9.0.1 9.01 1.0 1.9 "$version" "$release" "$version.99"; do
     ok "make next-version refuses NEXT=$next" declines 'Name a version' next-version "NEXT=$next"
 done
 ok 'make next-version' make next-version NEXT=9.0
 ok 'it lists HEAD as a release that has no tag' grep -x "${release%.0} $(git rev-parse HEAD)" release/commits.txt
+ok 'it deletes only the outgoing install script' diff <(git ls-files --deleted) - <<<"sql/lease--$version.sql"
 ok 'it regenerates the hosted script' sql/hosted/generate --check
 ok 'an open version needs no checksums' accepted
-for file in $(git diff --name-only -G'9\.0'); do
+for file in $(git diff --name-only --diff-filter=M -G'9\.0'); do
     ok "another version in $file is refused" refused_after_change "$file" 'agree about the version' 's/9\.0/8.0/'
 done
 ok 'a version with a suffix is refused' refused_after_change clients/java/pom.xml 'agree about the version' 's/>9\.0\.0/&-SNAPSHOT/'
@@ -61,6 +62,7 @@ ok 'a handwritten Unreleased heading is refused with the remedy' heading_names_r
 ok 'make install takes the frozen script' installs '[^ ]*sql/lease--9.0.sql'
 ok 'a second make freeze is refused' grep 'is frozen' <<<"$(make freeze 2>&1)"
 ok 'a change of the sources is refused after the release' refused_after_change sql/runs/start.sql 'give its install script'
+ok 'so is a change of the install script' refused_after_change sql/lease--9.0.sql 'as they were released'
 ok 'so is a change of the update script' refused_after_change "sql/lease--$version--9.0.sql" 'as they were released'
 ok 'make next-version refuses an uncommitted release' declines 'Commit the release' next-version NEXT=9.1
 commit && git tag v9.0.0 && commit
@@ -106,8 +108,8 @@ ok 'the hosted script has two numbers again' tle_has_version 9.1
 echo '-- changed' >>sql/runs/start.sql
 ok 'the next version may change the sources' accepted
 ok 'it builds its own install script' installs '[^ ]*build/lease--9.1.sql'
-ok 'it still installs the released one' installs '[^ ]*sql/lease--9.0.sql'
-ok 'a change of the released install script is refused' refused_after_change sql/lease--9.0.sql 'as they were released'
+ok 'the install script that the patches have kept is deleted' diff <(git ls-files --deleted) - <<<sql/lease--9.0.sql
+ok 'a change of a released update script is still refused' refused_after_change "sql/lease--$version--9.0.sql" 'as they were released'
 popd >/dev/null || exit
 
 # Makes the archive in a repository as it would be committed.

@@ -1,5 +1,5 @@
 # The earlier releases, as release/commits.txt lists them. The sandbox puts their sources into build/VERSION if the
-# repository has its git history.
+# repository has its git history, and gives their install scripts to the servers.
 package Lease::Releases;
 
 use strict;
@@ -12,7 +12,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 use version;
 
-our @EXPORT_OK = qw(releases_from sql_versions_from is_older need_sources install_extension_of build_leasectl_of);
+our @EXPORT_OK = qw(releases_from previous_release sql_versions_from is_older need_sources install_extension_of build_leasectl_of);
 my $top = abs_path(dirname(__FILE__) . '/../../../..');
 
 # Returns this release and all later ones, oldest first.
@@ -24,6 +24,9 @@ sub releases_from
 	die "release/commits.txt does not list $first" if !@releases;
 	return @releases;
 }
+
+# Returns the release before the current version. Rolling deployments are tested against this one only.
+sub previous_release { return (releases_from('1.0'))[-1] }
 
 # Like releases_from(), but without the patches, which are no versions for CREATE EXTENSION.
 sub sql_versions_from
