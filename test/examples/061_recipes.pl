@@ -43,15 +43,13 @@ sub status { my ($p) = @_; $p->{run}->finish; return $p->{run}->full_result >> 8
 
 sub statuses { return join ' ', sort map { status($_) } @_; }
 
-# Signals only the scripts. If the whole process group got TERM, leasectl would get a second TERM from the script's
-# trap, and a waiter could then exit without releasing a lease that it has just acquired.
-sub stop
+# Ends a leader with its process group, which would otherwise continue after the test.
+sub end
 {
-	my (@scripts) = @_;
-	$_->{run}->signal('TERM') for @scripts;
-	$_->{run}->finish for @scripts;
+	kill TERM => map { -$_ } map { lines("pid-$_") } @_;
 	return;
 }
+END { local $?; end('node-a', 'node-b') }
 
 sub until_true
 {
@@ -112,13 +110,14 @@ sub until_true
 	file('follow', "#!/bin/sh\necho \"\$1 \$2\" >>followed\n");
 	file('leader.sh', $leader);
 	my $follow = start('proxy', $follower);
-	my $run = 'exec bash leader.sh';
+	my $run = 'setsid bash leader.sh & echo $! >>pid-$(hostname); wait';
 	my $one = start('node-a', $run);
 	ok(until_true(sub { join(' ', lines('led')) eq 'node-a' }), 'leader: the first one leads');
 	my @twins = map { start('node-b', $run) } 1, 2;
 	queued($look, 2);
-	stop($one);
+	end('node-a');
 	ok(until_true(sub { join(' ', lines('led')) eq 'node-a node-b' }), 'it ends: the next one leads');
+	$one->{run}->finish;
 	ok(until_true(sub { my @seen = grep { /held/ } lines('followed'); @seen == 2 && "@seen" eq join ' ', lines('owners') }), 'a follower saw both')
 	  or diag(join "\n", lines('followed'));
 	queued($look, 1);
@@ -126,7 +125,8 @@ sub until_true
 	my ($watch, $owner) = split /\n/, (examples('leader/watch.sql'))[0];
 	is($look->must($watch), $look->must(q{SELECT token FROM leases WHERE name = 'leader'}), 'so does a program');
 	is('held ' . $look->must($owner), (lines('owners'))[1], 'with the name');
-	stop(@twins);
+	end('node-b');
+	$_->{run}->finish for @twins;
 	$follow->{run}->kill_kill;
 	is($look->must(q{SELECT state, takeovers FROM leases WHERE name = 'leader'}), 'free|0', 'without nodes there is no leader');
 }

@@ -38,7 +38,7 @@ sub await_waiters
 sub stop
 {
 	my (@programs) = @_;
-	$_->signal('TERM') for @programs;
+	kill TERM => map { -$_->{pid} } @programs;
 	$_->status for @programs;
 	return;
 }

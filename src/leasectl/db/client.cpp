@@ -67,7 +67,7 @@ void Client::handle_signals() {
         if (!signals_->requests_exit(each))
             continue;
         signal_ = each;
-        give_up_at_ = boot_now() + cancel_timeout;
+        give_up_at_ = std::min(give_up_at_, boot_now() + cancel_timeout);
         session_.cancel_request();
     }
     if (boot_now() >= give_up_at_)

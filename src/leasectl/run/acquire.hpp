@@ -24,6 +24,8 @@ private:
     void wait_until_due();
     KeyState check_key();
     bool acquire_leases();
+    void handle_doubt(const Response &failure);
+    void settle_shared_tenure();
     std::optional<Response> resume_tenure();
     Response request_grant();
     Response request_note();

@@ -28,7 +28,8 @@ public:
     bool has_hung() const { return lost_at_ >= later(until_, in_doubt_timeout(options_.ttl)); }
     Failure last_failure() const { return {exit_unavailable, outage_.reason()}; }
 
-    // Needs an open session. Returns the response, even if a signal has arrived meanwhile.
+    // Needs an open session. A signal cancels the statement, whose response is still returned if it
+    // comes within the cancel timeout. Otherwise it counts as lost.
     Response exec(const Statement &statement);
     Response exec(const Statement &statement, Usec timeout);
     // Does the same for a statement that waits for a lease until the end of the wait.
@@ -46,6 +47,8 @@ public:
     // Sleeps without a connection.
     void pause_until(Usec end);
 
+    bool is_signaled(); // also reads the signals that have just arrived
+    bool has_given_up() const { return boot_now() >= give_up_at_; } // the cancel timeout has passed
     void throw_if_signaled();
 
 private:
