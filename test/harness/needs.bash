@@ -137,7 +137,7 @@ missing_optional() {
     ! wanted packages || missing_languages package
     ! wanted migrations || "$here/../hosted/migrations/run" missing
     ! wanted hosted || [ -e "$("$PG_CONFIG" --pkglibdir)/pglogical.so" ] || echo "postgresql-$major-pglogical"
-    ! wanted hosted || /usr/bin/python3 -c 'import psycopg' 2>/dev/null || echo python3-psycopg
+    ! wanted tap server || /usr/bin/python3 -c 'import psycopg' 2>/dev/null || echo python3-psycopg
     # One major is enough for the linter of PL/pgSQL.
     if wanted hosted && [ -n "${HOSTED:-}" ]; then
         [ -e "$("$PG_CONFIG" --pkglibdir)/plpgsql_check.so" ] || echo "postgresql-$major-plpgsql-check"

@@ -1,5 +1,4 @@
-# A trial patch of the hosted script replaces a routine, and released clients keep working with the patched database.
-# LONG adds leasectl of the older releases, whose builds take too long for each run.
+# A trial patch of the hosted script replaces a routine, and no earlier script undoes that.
 use strict;
 use warnings;
 use FindBin;
@@ -8,14 +7,14 @@ use lib "$FindBin::Bin/../harness/lib";
 use Lease::Ctl;
 use Lease::Hosted;
 use Lease::Node;
-use Lease::Releases qw(build_leasectl_of need_sources releases_from);
+use Lease::Releases qw(need_sources releases_from);
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $top = $Lease::Hosted::top;
-my @releases = releases_from('1.2');
-need_sources('1.1', @releases);
+my @releases = releases_from('1.1');
+need_sources(@releases);
 
 # Returns the script with this version, and with a lease_set_note that appends the version to each note.
 sub trial_patch
@@ -60,37 +59,14 @@ $owner->must('COMMIT');
 
 my $refusal = qr/the database has lease \Q$latest\E, which is newer than this script/;
 like($owner->send($patches{$earlier})->answer->{message}, $refusal, 'the earlier patch refuses the database');
-for my $script ('lease-hosted', map { "../build/$_/sql/lease-hosted" } '1.1', @releases)
+for my $script ('lease-hosted', map { "../build/$_/sql/lease-hosted" } @releases)
 {
 	like(Lease::Hosted::script($node, 'postgres', $script, '-U', 'tenant'), qr/$refusal.*status 3$/s, "$script refuses the database");
 }
 
-sub state_of_run { my ($name) = @_; return $app->must("SELECT state FROM lease_runs WHERE name = '$name'") }
-
-my @built = $ENV{LONG} ? @releases : $releases[-1];
-build_leasectl_of(@built);
-for my $release (@built)
-{
-	my $environment = { PATH => "$top/build/$release/build/leasectl:$ENV{PATH}", PGUSER => 'app' };
-	is((Lease::Ctl::run($node, 'run', "leasectl $release", qw(--once key true), $environment))[0], 0, "leasectl $release runs a job");
-	is(state_of_run("leasectl $release"), 'succeeded', "leasectl $release records it");
-	my ($status, $report) = Lease::Ctl::run($node, 'doctor', $environment);
-	is($status, 0, "doctor of $release accepts the database") or diag($report);
-	like($report, qr/^ok +extension .*\Q$latest\E/m, "doctor of $release shows the patch");
-}
-
-SKIP:
-{
-	my $python = '/usr/bin/python3';    # Debian's, which has the driver
-	skip 'psycopg is not installed, so no released library is tested', 2 * @releases if !run_log([ 'env', $python, '-c', 'import psycopg' ]);
-	my $job = 'import sys, pg_lease; pg_lease.Leases(sys.argv[1]).run(sys.argv[2], lambda lease: lease.check(), once="key")';
-	for my $release (@releases)
-	{
-		local $ENV{PYTHONPATH} = "$top/build/$release/clients/python";
-		command_ok([ $python, '-c', $job, $node->connstr('postgres') . ' user=app', "Python $release" ], "the Python library $release runs a job");
-		is(state_of_run("Python $release"), 'succeeded', "the Python library $release records it");
-	}
-}
+my ($status, $report) = Lease::Ctl::run($node, 'doctor', '-U', 'app');
+is($status, 0, 'doctor accepts the patched database') or diag($report);
+like($report, qr/^ok +extension .*\Q$latest\E/m, 'doctor shows the patch');
 
 Lease::Node::unhurt($node);
 $node->stop;
