@@ -29,7 +29,7 @@ sub install
 my $update = 'ALTER EXTENSION lease UPDATE';
 
 unlike(join('', map { slurp_file($_) } glob "$top/sql/{extension,runs}/*.sql"), qr/(?:INSERT INTO|UPDATE|DELETE FROM) (?:pg_catalog\.)?pg_/, 'the script of a new database writes no catalog');
-is($admin->must(qq{SELECT source, path LIKE '%--1.3--%' FROM pg_extension_update_paths('lease') WHERE target = '$current' AND source < '1.3' ORDER BY source}),
+is($admin->must(qq{SELECT source, path LIKE '%--1.3--%' FROM pg_extension_update_paths('lease') WHERE target = '$current' AND source IN ('1.0', '1.1', '1.2') ORDER BY source}),
 	"1.0|f\n1.1|f\n1.2|f", 'no update takes the script from 1.2 to 1.3, which may never get its locks');
 
 my $objects = slurp_file("$top/test/upgrade/objects.sql");
@@ -90,7 +90,7 @@ my %odd = (
 	'1.3' => q{period = '71582788 months -2147483630 days'},
 	map { $_ => q{succeeded = true, finished_at = clock_timestamp(), detail = repeat('x', 1000), period = '100 years'} } sql_versions_from('1.4'));
 my ($metrics) = slurp_file("$top/monitoring/queries.yml") =~ /^lease_run:\n  query: \|\n(.*?)^  metrics:/ms;
-for my $version (sort keys %odd)
+for my $version (sql_versions_from('1.2'))
 {
 	install($version, qq{
 		REVOKE ALL ON dist_lock_held_run FROM PUBLIC; GRANT ALL ON dist_lock_held_run TO app;
