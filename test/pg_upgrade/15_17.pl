@@ -5,8 +5,10 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
+use Lease::Hosted;
 use Lease::Node;
-use Lease::Releases qw(sql_versions_from);
+use Lease::Releases qw(hosted_versions sql_versions_from);
+use Lease::Upgrade qw(contents database_of differences);
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -65,6 +67,11 @@ for my $version (@versions)
 	$old->safe_psql('postgres', qq{CREATE DATABASE "early_$version" TEMPLATE "late_$version"});
 	$old->safe_psql("early_$version", 'ALTER EXTENSION lease UPDATE');
 }
+
+# One more database for each version of both forms is updated after pg_upgrade.
+$old->safe_psql('postgres', 'CREATE ROLE tenant LOGIN; CREATE ROLE app');
+my @released = ((map { database_of($old, 'extension', $_) } sql_versions_from('1.0')), map { database_of($old, 'hosted', $_) } hosted_versions());
+my %contents = map { $_ => contents($old, $_) } @released;
 $old->stop;
 
 chdir ${PostgreSQL::Test::Utils::tmp_check};
@@ -93,6 +100,16 @@ for my $database (sort keys %runs_before)
 	is($new->safe_psql($database, q{SELECT due FROM lease_run_check('job', '100 years', 'UTC')}), 'f', "$database update: a finished key stays finished");
 	is((Lease::Node::answer($new, 'BEGIN; SET LOCAL ROLE regress_lease_job; LOCK dist_lock_own_run', $database))[1], '42501',
 		"$database update: a role cannot lock dist_lock through a view");
+}
+for my $database (@released)
+{
+	my $output =
+	  $database =~ /^hosted/
+	  ? Lease::Hosted::script($new, $database, 'lease-hosted', '-U', 'tenant')
+	  : $new->safe_psql($database, 'ALTER EXTENSION lease UPDATE');
+	is($output, '', "$database: the update succeeds");
+	is(differences($new, $contents{$database}, $database), '', "$database: it has its leases, notes, runs and privileges");
+	is($new->safe_psql($database, q{SET ROLE app; SELECT lease_renew('held', 'me', '1 h'), lease_try('new', 'me', '1 h')}), 't|t', "$database: leases work");
 }
 # A keeper finds the lease that was attached to a session of the old server, and releases it.
 my $session = $new->background_psql('postgres', on_error_stop => 1);

@@ -1,5 +1,5 @@
 # Takes databases of each released version, with data and changed rights, through update, dump, restore and pg_upgrade.
-# They are made by the files of release 1.1, which include the script of 1.0, and by the released scripts of 1.3 and later.
+# They are made by the files of release 1.1, which include the script of 1.0, and by the released scripts of 1.2 and later.
 # 064_from_1_0.pl runs the library of 1.0.
 use strict;
 use warnings;
@@ -9,13 +9,14 @@ use lib "$FindBin::Bin/../../harness/lib";
 use Lease::Ctl;
 use Lease::Node;
 use Lease::Releases qw(install_extension_of need_sources sql_versions_from);
+use Lease::Upgrade qw(contents differences pg_upgrade restored_copy);
 use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $repository = "$FindBin::Bin/../../..";
 my $places = $ENV{LEASE_DEST} ? slurp_file($ENV{TEMP_CONFIG}) : '';
 plan skip_all => 'it needs a server that loads an extension from another folder' if !$places;
-need_sources('1.1');
+need_sources(sql_versions_from('1.1'));
 my $dir = PostgreSQL::Test::Utils::tempdir();
 install_extension_of('1.1', "$dir/files");
 $places =~ s{\Q$ENV{LEASE_DEST}\E}{$dir/files}g;
@@ -38,40 +39,6 @@ my %history = (
 	damaged => "CREATE EXTENSION lease VERSION '1.0'; $changes ALTER EXTENSION lease UPDATE; $notes");
 my @databases = sort keys %history;
 
-# Returns a line for each row, and for each right on an object or column.
-sub contents
-{
-	my ($database) = @_;
-	my $lines = sql($database, q{
-		SELECT d FROM dist_lock AS d;
-		SELECT name, to_jsonb(l) ->> 'note' FROM leases AS l;
-		SELECT name, grantee::regrole, privilege_type, is_grantable
-		FROM (SELECT relname, coalesce(relacl, acldefault('r', relowner)) FROM pg_class WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'v')
-		      UNION ALL SELECT proname, coalesce(proacl, acldefault('f', proowner)) FROM pg_proc WHERE pronamespace = 'public'::regnamespace
-		      UNION ALL SELECT attname, attacl FROM pg_attribute WHERE attrelid = 'dist_lock'::regclass) AS o (name, acl), aclexplode(acl)
-		WHERE grantee::regrole::text <> 'leaver'});
-	return [ sort split /\n/, $lines ];
-}
-
-# Returns the lines that a database has lost, and those that it has gained for objects that it had.
-sub differences
-{
-	my ($before, $database) = @_;
-	my %existed = map { (split /[|]/)[0] => 1 } @$before;
-	my %count;
-	$count{$_}++ for @$before, grep { $existed{ (split /[|]/)[0] } } @{ contents($database) };
-	return join ', ', grep { $count{$_} == 1 } sort keys %count;
-}
-
-sub copy
-{
-	my ($from, $to) = @_;
-	sql('postgres', "CREATE DATABASE $to");
-	system_or_bail('pg_dump', '-Fc', '-f', "$dir/dump", $node->connstr($from));
-	system_or_bail('pg_restore', '--exit-on-error', '-d', $node->connstr($to), "$dir/dump");
-	return $to;
-}
-
 sql('postgres', q{CREATE ROLE app LOGIN; CREATE ROLE leaver; CREATE ROLE stranger; CREATE ROLE "odd ""reader"});
 for my $database (@databases)
 {
@@ -79,7 +46,7 @@ for my $database (@databases)
 	sql($database, $history{$database});
 }
 sql('postgres', "CREATE DATABASE late_$_ TEMPLATE $_") for qw(v1_0 v1_1);
-my %released = map { $_ => contents($_) } @databases;
+my %released = map { $_ => contents($node, $_) } @databases;
 my $old = Lease::Session->connect($node, database => 'v1_1');
 $old->must(q{SELECT lease_token('held', 'me')});
 
@@ -94,24 +61,32 @@ sql('postgres', 'ALTER DATABASE postgres RESET ALL');
 system_or_bail('cp', '-a', '--remove-destination', "$ENV{LEASE_DEST}/.", "$dir/files");
 unlike(doctor(), $old_library, 'new files end the hint, without ALTER EXTENSION');
 like($old->send('ALTER EXTENSION lease UPDATE')->answer->{message}, qr/older library/, 'an update in a session with the old library names the cause');
-is(differences($released{v1_0}, copy('v1_0', 'old_1_0')), 'dist_lock|pg_database_owner|SELECT|f',
+is(differences($node, $released{v1_0}, restored_copy($node, 'v1_0', 'old_1_0')), 'dist_lock|pg_database_owner|SELECT|f',
 	'a dump of 1.0 keeps data and rights, and the owner of the database gains what its own dumps need');
-is(differences($released{v1_1}, copy('v1_1', 'old_1_1')),
+is(differences($node, $released{v1_1}, restored_copy($node, 'v1_1', 'old_1_1')),
 	'dist_lock_note|pg_database_owner|INSERT|f, dist_lock_note|pg_database_owner|SELECT|f, dist_lock|pg_database_owner|SELECT|f', 'so does a dump of 1.1');
 sql('postgres', 'DROP DATABASE old_1_0; DROP DATABASE old_1_1');
 
+my $scripts = "$dir/files" . (run_command([ $ENV{PG_CONFIG}, '--sharedir' ]))[0] . '/extension';
+is(join(' ', grep { !-e "$scripts/lease--$_.sql" } sql_versions_from('1.3')), '', 'the server has the released install scripts');
+
 # The privileges of one routine are changed, if possible of one that the next update replaces.
-my %replaced = ('1.3' => 'dist_lock_check_run', '1.4' => 'dist_lock_purge_keys');
-for my $version (sql_versions_from('1.3'))
+my %replaced = ('1.2' => 'lease_try_once', '1.3' => 'dist_lock_check_run', '1.4' => 'dist_lock_purge_keys');
+for my $version (sql_versions_from('1.2'))
 {
 	my $database = "v$version" =~ tr/./_/r;
 	my $routine = $replaced{$version} // 'lease_run_forget';
+	my $on_runs = $version eq '1.2' ? 'DELETE' : 'ALL';    # The update from 1.2 revokes the others.
 	sql('postgres', "CREATE DATABASE $database OWNER stranger");
 	sql($database, qq{CREATE EXTENSION lease VERSION '$version'; $changes $notes;
 		REVOKE EXECUTE ON FUNCTION $routine FROM PUBLIC; GRANT EXECUTE ON FUNCTION $routine TO app, leaver;
-		GRANT ALL ON dist_lock_own_run TO app, leaver});
+		GRANT $on_runs ON dist_lock_own_run TO app, leaver;
+		SELECT lease_run_finish('done', lease_try_once('done', 'me', '1 d', 'key')), lease_try_once('running', 'me', '1 d', 'key')});
 	sql('postgres', "CREATE DATABASE late_$database TEMPLATE $database");
-	$released{$database} = contents($database);
+	$released{$database} = contents($node, $database);
+	is(differences($node, $released{$database}, restored_copy($node, $database, 'copy')),
+		$version eq '1.2' ? 'dist_lock|pg_database_owner|SELECT|f' : '', "a dump of $version keeps data and rights");
+	sql('postgres', 'DROP DATABASE copy');
 	push @databases, $database;
 }
 
@@ -120,9 +95,9 @@ my %updated;
 for my $database (@databases)
 {
 	sql($database, 'ALTER EXTENSION lease UPDATE');
-	is(differences($released{$database}, $database), $database =~ /^(?:v1_1|damaged)$/ ? 'dist_lock_note|app|INSERT|f' : '',
+	is(differences($node, $released{$database}, $database), $database =~ /^(?:v1_1|damaged)$/ ? 'dist_lock_note|app|INSERT|f' : '',
 		"$database: an update keeps data and rights, and adds only what a restore needs");
-	$updated{$database} = contents($database);
+	$updated{$database} = contents($node, $database);
 }
 is($old->must(q{SELECT note, waiters, lease_try(name, 'you', '1 h') FROM leases WHERE name = 'held'}), 'here|0|f', 'the library of 1.1 works with the new objects');
 $old->end;
@@ -141,7 +116,7 @@ sql($_, 'DROP OWNED BY leaver') for @databases, @late;
 sql('postgres', 'DROP ROLE leaver');
 for my $database (@databases)
 {
-	is_deeply(contents(copy($database, 'copy')), $updated{$database}, "$database: a dump after the update and DROP ROLE keeps data and rights");
+	is_deeply(contents($node, restored_copy($node, $database, 'copy')), $updated{$database}, "$database: a dump after the update and DROP ROLE keeps data and rights");
 	sql('postgres', 'DROP DATABASE copy');
 }
 
@@ -164,19 +139,12 @@ if ($places =~ /dynamic_library_path/)
 	sql($_, q{UPDATE pg_proc SET probin = 'lease' WHERE probin LIKE '%/lease'}) for @databases, @late, qw(postgres owned);
 }
 Lease::Node::unhurt($node);
-$node->stop;
-my $next = Lease::Server->new('upgraded');
-$next->init(extra => [ '--encoding=UTF8', '--locale=C' ]);
-chdir $PostgreSQL::Test::Utils::tmp_check or BAIL_OUT("chdir: $!");
-command_ok([ 'pg_upgrade', '--no-sync', '-d', $node->data_dir, '-D', $next->data_dir, '-b', $ENV{BINDIR}, '-B', $ENV{BINDIR},
-		'-s', $next->host, '-p', $node->port, '-P', $next->port ], 'pg_upgrade succeeds after the update and DROP ROLE');
-$node = $next;
-$node->start;
-is_deeply(contents($_), $updated{$_}, "$_: pg_upgrade keeps data and rights") for @databases;
+$node = pg_upgrade($node);
+is_deeply(contents($node, $_), $updated{$_}, "$_: pg_upgrade keeps data and rights") for @databases;
 for my $database (map { s/^late_//r } @late)
 {
 	sql("late_$database", 'ALTER EXTENSION lease UPDATE');
-	is_deeply(contents("late_$database"), $updated{$database}, "$database: an update after pg_upgrade has the same result");
+	is_deeply(contents($node, "late_$database"), $updated{$database}, "$database: an update after pg_upgrade has the same result");
 }
 is(sql($_, q{SELECT lease_renew('held', 'me', '1 h'), lease_try('cooling', 'me', '1 h'), lease_try('new', 'me', '1 h'), lease_token('new', 'me') > lease_token('held', 'me')}),
 	't|f|t|t', "$_: tenures go on and tokens rise after pg_upgrade")

@@ -12,7 +12,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 use version;
 
-our @EXPORT_OK = qw(releases_from previous_release sql_versions_from is_older need_sources install_extension_of build_leasectl_of);
+our @EXPORT_OK = qw(releases_from previous_release sql_versions_from hosted_versions is_older need_sources install_extension_of build_leasectl_of);
 my $top = abs_path(dirname(__FILE__) . '/../../../..');
 
 # Returns this release and all later ones, oldest first.
@@ -33,6 +33,12 @@ sub sql_versions_from
 {
 	my ($first) = @_;
 	return grep { /^\d+\.\d+$/ } releases_from($first);
+}
+
+# Returns the releases that have brought a new hosted script. It needs their sources.
+sub hosted_versions
+{
+	return grep { /^\d+\.\d+$/ || slurp_file("$top/build/$_/sql/hosted/version.txt") eq "$_\n" } releases_from('1.1');
 }
 
 # Compares versions such as 1.7, 1.7.1 and 1.10, which are no decimal numbers.
