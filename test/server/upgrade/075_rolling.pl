@@ -1,5 +1,5 @@
 # A rolling deployment from the previous release, in both forms. Its clients and the current ones keep their leases while
-# the database is updated, and share jobs before and after that.
+# the database is updated, and share jobs before and after that. Its lease.so also works with the updated schema.
 use strict;
 use warnings;
 use FindBin;
@@ -17,8 +17,8 @@ plan skip_all => 'it needs a server that loads an extension from another folder'
 my $previous = previous_release();
 need_sources($previous);
 my $released = "$FindBin::Bin/../../../build/$previous";
-my $files = PostgreSQL::Test::Utils::tempdir();
-install_extension_of($previous, $files);
+my ($files, $previous_files) = map { PostgreSQL::Test::Utils::tempdir() } 1 .. 2;
+install_extension_of($previous, $_) for $files, $previous_files;
 build_leasectl_of($previous);
 $places =~ s{\Q$ENV{LEASE_DEST}\E}{$files}g;
 my $node = Lease::Node::make('rolling', fsync => 'on', $places =~ /^(\w+) = '(.*)'$/mg);
@@ -93,6 +93,15 @@ for my $form (sort keys %update)
 	my $doctor = Lease::Ctl::start_program($node, "$released/build/leasectl/leasectl", 'doctor', '-d', $form);
 	is($doctor->status, 0, "$form: doctor of $previous accepts the updated database") or diag($doctor->out);
 }
+
+# A downgrade replaces the files, and keeps the schema.
+$node->safe_psql('extension', q{SELECT lease_try_once('downgrade', 'me', '1 h', 'key')});
+system_or_bail('cp', '-a', '--remove-destination', "$previous_files/.", $files);
+$node->restart;
+is($node->safe_psql('extension', q{SELECT lease_renew('downgrade', 'me', '1 h'), lease_run_finish('downgrade', lease_token('downgrade', 'me'))}),
+	't|', 'a run goes on after a downgrade');
+like($node->safe_psql('extension', q{SELECT current_setting('lease.version') WHERE lease_try('new', 'me', '1 h')}),
+	qr/^\Q$previous\E(?:\.0)?$/, "the library of $previous grants a lease in the updated schema");
 
 Lease::Node::unhurt($node);
 $node->stop;
