@@ -17,7 +17,7 @@ std::optional<std::string_view> optional_text_argument(FunctionCallInfo fcinfo, 
                                                        const char *what, std::size_t max_length);
 
 // Errors: 22004 for NULL; 22023 if the interval is zero, negative or infinite, has months, or
-// exceeds lease.max_ttl; 22008 on overflow.
+// exceeds lease.max_ttl or ten years.
 Usec ttl_argument(FunctionCallInfo fcinfo, int argno);
 
 // Reads a release's `keep`, the minimum time from one acquisition to the next. Like ttl_argument(),

@@ -84,7 +84,7 @@ SELECT ttl, outcome(format('SELECT lease_try(''ttl'', ''a'', %L)', ttl)) FROM (V
     ('nonsense')) v (ttl);
 SELECT count(*) AS rows_made FROM dist_lock WHERE name = 'ttl';
 SELECT ttl, outcome(format('SELECT lease_try(%L, ''a'', %L)', 'ttl ' || ttl, ttl)) FROM (VALUES
-    ('1 us'), ('0.4 s'), ('1 day'), ('1 day -23:59:59.9'), ('-1 day +25:00'), ('36500 days'), ('2 years -24 mon +1 s')) v (ttl);
+    ('1 us'), ('0.4 s'), ('1 day'), ('1 day -23:59:59.9'), ('-1 day +25:00'), ('3653 days'), ('2 years -24 mon +1 s')) v (ttl);
 SELECT name, expiry - acquired_at FROM dist_lock WHERE name LIKE 'ttl %' ORDER BY acquired_at;
 SELECT call, outcome('SELECT ' || call) FROM (VALUES
     ('lease_try(''held'', ''b'', ''0'')'),

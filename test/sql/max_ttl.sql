@@ -14,8 +14,8 @@ EXCEPTION WHEN OTHERS THEN
     RETURN concat_ws(' ', SQLSTATE, SQLERRM, answer);
 END $$;
 
--- The library defines the setting. By default there is no limit.
-SELECT lease_try('job', 'a', '36500 days');
+-- The library defines the setting. By default, the limit is ten years.
+SELECT lease_try('job', 'a', '3653 days');
 SHOW lease.max_ttl;
 SELECT context, vartype, unit, min_val, max_val, boot_val, short_desc, extra_desc FROM pg_settings WHERE name = 'lease.max_ttl';
 
@@ -49,7 +49,7 @@ SET lease.max_ttl = 'NaN';
 SET lease.max_ttl = '0.001 ms';
 SELECT outcome('SELECT lease_try(''us'', ''a'', ''1 us'')'), outcome('SELECT lease_try(''us'', ''a'', ''2 us'')');
 SET lease.max_ttl = 1e10;
-SELECT outcome('SELECT lease_try(''long'', ''a'', ''100000 days'')');
+SELECT outcome('SELECT lease_try(''long'', ''a'', ''3653 days'')'), outcome('SELECT lease_try(''long'', ''a'', ''3654 days'')');
 SET lease.max_ttl = '0.1 us';
 SELECT setting FROM pg_settings WHERE name = 'lease.max_ttl';
 SELECT outcome('SELECT lease_try(''us'', ''a'', ''2 us'')') LIKE '22023%' AS still_a_limit;

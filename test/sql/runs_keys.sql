@@ -1,0 +1,22 @@
+-- lease_run_check() warns about keys that are probably mistakes, and they still work.
+CREATE EXTENSION lease;
+\set SHOW_CONTEXT never
+\pset format unaligned
+SELECT due, warning FROM lease_run_check('job', NULL, key => '1d');
+SELECT due, warning FROM lease_run_check('job', NULL, key => E'v1.2\n');
+
+SET client_min_messages = error;
+CREATE FUNCTION warning_of(key text) RETURNS text
+    RETURN substring((lease_run_check('job', NULL, key => key)).warning, 'looks like a period|ends in a line break');
+SELECT warning_of(key), array_agg(to_json(key)::text ORDER BY place) FROM unnest(ARRAY[
+    '15min', '1 hour', 'Daily', '@weekly', '1h30m', '1.5 days', '365d', '2 mons', '1y',
+    E'v1\r\n', E'v1\r', E'1d\n',
+    '42', '2025-01-31', '03:00', '1234d', '12D345D', '123456s', '1d1h1m1s', '1.h', '1  h', '@1h', 'v1d', 'daily-42', E'a\nb', 'é'
+]) WITH ORDINALITY AS k (key, place) GROUP BY 1 ORDER BY 1;
+
+-- The warning matters most once the job has stopped running.
+SELECT lease_run_finish('job', lease_try_once('job', 'a', '1 h', 'daily'));
+SELECT due, warning_of(key) FROM lease_run_check('job', NULL, key => 'daily');
+SELECT warning IS NULL AS period_has_no_warning FROM lease_run_check('job', '1 h');
+DROP FUNCTION warning_of;
+DROP EXTENSION lease;
