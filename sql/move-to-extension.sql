@@ -58,8 +58,9 @@ DO $$ BEGIN
     SET LOCAL search_path = pg_catalog, pg_temp;
 END $$;
 SELECT format('ALTER DATABASE %I SET lease.%s = ''%s s''', current_database(), name, ceil(extract(epoch FROM value)))
-  FROM (VALUES ('max_ttl', lease_internal.max_ttl()), ('recovery_grace', lease_internal.recovery_grace())) AS s (name, value)
- WHERE value > '0' \gexec
+  FROM (VALUES ('max_ttl', lease_internal.max_ttl(), interval '0'), ('failover_grace', lease_internal.failover_grace(), '30 s'),
+               ('recovery_grace', lease_internal.recovery_grace(), '0')) AS s (name, value, default_value)
+ WHERE value <> default_value \gexec
 CREATE TEMP TABLE routine (oid) ON COMMIT DROP AS SELECT lease_internal.public_routines(:'schema')::oid;
 SELECT quote_ident(current_user) AS next_owner \gset
 \ir move/save.sql

@@ -4,7 +4,7 @@
 DECLARE
     lacks_lease_row CONSTANT boolean := to_regclass('lease_internal.lease_row') IS NULL;
     missing pg_catalog.text;
-    rebuild_loses CONSTANT pg_catalog.text := 'The settings "max_ttl" and "recovery_grace" are lost, '
+    rebuild_loses CONSTANT pg_catalog.text := 'The settings "max_ttl", "failover_grace" and "recovery_grace" are lost, '
         'and so are any grants or objects of yours that depend on schema "lease_internal".';
     loss record;
 BEGIN
@@ -38,6 +38,9 @@ BEGIN
              'All runs are lost, so jobs that have already succeeded are due again.'),
             ('function lease_fenced()', 'lease_fenced' <> ALL (old_objects),
              'Any fence triggers on your tables were dropped with it.'),
+            ('function lease_internal.failover_grace()',
+             installed >= '{1,10}' AND to_regproc('lease_internal.failover_grace') IS NULL AND NOT lacks_lease_row,
+             'The setting has its default value again.'),
             ('table "lease_internal.timeline"',
              installed >= '{1,2}' AND to_regclass('lease_internal.timeline') IS NULL AND NOT lacks_lease_row,
              'If "recovery_grace" is set, a recovery period starts now.')

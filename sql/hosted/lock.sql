@@ -13,9 +13,14 @@ DECLARE
     pause interval := interval '0';
     round_ends_at timestamptz;
     names text[] := '{lease_runs, lease_recovery, leases, lease_waiters, dist_lock_new_run, dist_lock_held_run,
-                      dist_lock_own_run, dist_lock_run, lease_internal.timeline}';
+                      dist_lock_own_run, dist_lock_run}';
     relation record;
 BEGIN
+    -- Acquisitions read this table, so it is locked only if tables.sql has to add its columns.
+    IF NOT EXISTS (SELECT FROM pg_attribute
+                    WHERE attrelid = to_regclass('lease_internal.timeline')::oid AND attname = 'noted_in') THEN
+        names := pg_catalog.array_append(names, 'lease_internal.timeline'::text);
+    END IF;
     LOOP
         round_ends_at := LEAST(clock_timestamp() + round_time, gives_up_at);
         BEGIN

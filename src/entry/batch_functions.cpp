@@ -8,6 +8,7 @@
 #include "entry/arguments.hpp"
 #include "entry/open_for_writing.hpp"
 #include "lease/grant_batch.hpp"
+#include "lease/recovery.hpp"
 #include "lease/release.hpp"
 #include "lease/renew.hpp"
 #include "session/caller.hpp"
@@ -126,8 +127,8 @@ void warn_of_refused_ttl(std::string_view name) {
     ereport(WARNING, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                       errmsg("ttl of lease \"%s\" was refused", pnstrdup(name.data(), name.size())),
                       errdetail("The lease was not renewed."),
-                      errhint("Pass a finite ttl that is greater than zero, has no months or "
-                              "years, and does not exceed \"lease.max_ttl\".")));
+                      errhint("Pass a ttl that is greater than zero, has no months or years, and "
+                              "exceeds neither ten years nor \"lease.max_ttl\".")));
 }
 
 // Warns only about the first invalid TTL, because clients repeat this call.
@@ -162,6 +163,8 @@ Datum lease_try_each(PG_FUNCTION_ARGS) {
 
     Table table = open_for_writing(fcinfo, "lease_try_each()");
     try_batch_entries(table, tries);
+    if (tries.count > 0) // a period refuses all entries
+        notify_of_recovery_period(table);
     close_table(table);
     PG_RETURN_DATUM(results_of(tries, batch.names.count).as_array_of(INT8OID));
 }

@@ -3,6 +3,7 @@
 #include "entry/arguments.hpp"
 #include "entry/open_for_writing.hpp"
 #include "lease/grant_all.hpp"
+#include "lease/recovery.hpp"
 #include "lease/release_all.hpp"
 #include "lease/renew.hpp"
 #include "session/caller.hpp"
@@ -91,6 +92,8 @@ Datum lease_try_any(PG_FUNCTION_ARGS) {
 
     Table table = open_for_writing(fcinfo, "lease_try_any()", AccessShareLock);
     const int index = try_any(table, names, request);
+    if (index < 0)
+        notify_of_recovery_period(table);
     close_table(table);
     if (index < 0)
         PG_RETURN_NULL();
@@ -107,6 +110,8 @@ Datum lease_try_all(PG_FUNCTION_ARGS) {
 
     Table table = open_for_writing(fcinfo, "lease_try_all()", AccessShareLock);
     const bool held = try_leases(table, request, tokens);
+    if (!held)
+        notify_of_recovery_period(table);
     close_table(table);
     if (!held)
         PG_RETURN_NULL();

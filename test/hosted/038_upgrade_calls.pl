@@ -58,7 +58,8 @@ for my $version (releases_from('1.1'))
 	is(script('lease-hosted'), '', "$version: the upgrade does not wait for these calls");
 	if (!is_older($version, '1.6'))    # releases up to 1.6 have dropped or changed a few routines
 	{
-		is($look->must('SELECT proname FROM (TABLE old_routine EXCEPT TABLE routine) AS changed'),
+		# No helper calls lease_recovery_end(), which has changed its language in 1.10.
+		is($look->must(q{SELECT proname FROM (TABLE old_routine EXCEPT TABLE routine) AS changed WHERE proname <> 'lease_recovery_end'}),
 			'', "$version: the routines keep their names, arguments, results and languages");
 	}
 	$holder->must("SELECT lease_release('$_', 'a')") for qw(queued joint watched polled);

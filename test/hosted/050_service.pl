@@ -105,12 +105,14 @@ is(next_token($node), $token + 2, 'and after a DELETE');
 $node->stop;
 $node->start;
 
+$node->safe_psql('postgres', q{CALL lease_internal.configure('failover_grace', '1 s')});
 my $standby = Lease::Node::standby_of($node, 'standby');
 is($standby->safe_psql('postgres', 'SELECT name, waiters FROM leases'), 'rising|0', 'a standby shows the leases');
 is((Lease::Node::answer($standby, $_))[1], '25006', "and refuses $_") for q{SELECT lease_try('a', 'a', '1 h')}, q{CALL lease_acquire('a', 'a', '1 h')}, q{CALL lease_watch('a', 1)};
 Lease::Node::cut_off($node, $standby);
 $token = next_token($node) for 1 .. 3;
 $standby->promote;
+Lease::Node::await_grants($standby);
 cmp_ok(next_token($standby), '>', $token, 'tokens rise after a failover that loses grants');
 $standby->stop;
 

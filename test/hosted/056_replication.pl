@@ -19,7 +19,7 @@ sub script { my ($name) = @_; return Lease::Hosted::script($node, 'postgres', $n
 is(script('remove-hosted') . script('../build/1.3/sql/lease-hosted'), '', 'version 1.3 is installed');
 my ($one, $two) = map { Lease::Session->connect($node, user => 'tenant') } 1, 2;
 $one->must(q{CALL lease_internal.configure('recovery_grace', '1 h'); INSERT INTO lease_internal.timeline TABLE lease_internal.timeline});
-my $rows = 'SELECT name, grants_from FROM lease_internal.timeline';
+my $rows = q{SELECT name, grants_from FROM lease_internal.timeline WHERE name NOT LIKE '%/%'};    # those of recovery_grace
 my $before = $one->must($rows);
 is(script('lease-hosted'), '', 'the script upgrades a table with two equal rows');
 is($one->must($rows), $before, 'both rows stay');

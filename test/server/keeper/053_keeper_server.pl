@@ -9,7 +9,7 @@ use Lease::Keeper;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $node = Lease::Node::make('server', streaming => 1, max_worker_processes => 16, max_prepared_transactions => 2);
+my $node = Lease::Node::make('server', streaming => 1, max_worker_processes => 16, max_prepared_transactions => 2, 'lease.failover_grace' => '1 s');
 my $look = Lease::Session->connect($node);
 $node->backup('copy');
 
@@ -121,6 +121,7 @@ started();
 	my $token = held($there, 'far');
 	$node->stop('immediate');
 	$standby->promote;
+	Lease::Node::await_grants($standby);
 	is(held($there, 'far'), $token, 'promoted: what was held is held');
 	is($there->must(q{SELECT lease_try('here', 'me', '1 h'), lease_attach('here', 'me')}), 't|t', 'promoted: leases are attached');
 	ok(eventually($there, q{SELECT lease_token('far', 'me') IS NULL AND lease_token('near', 'me') IS NULL}, 5), 'then those of sessions elsewhere are released');

@@ -9,7 +9,7 @@ use Lease::Node;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $primary = Lease::Node::make('primary', streaming => 1, max_connections => 30);
+my $primary = Lease::Node::make('primary', streaming => 1, max_connections => 30, 'lease.failover_grace' => '1 s');
 $primary->backup('copy');
 my $standby = PostgreSQL::Test::Cluster->new('standby');
 $standby->init_from_backup($primary, 'copy', has_streaming => 1);
@@ -98,6 +98,7 @@ my $renewed = $primary->safe_psql('postgres', q{SELECT lease_token('k', 'b') WHE
 $primary->wait_for_catchup($standby, 'replay', $primary->lsn('insert'));
 $primary->stop('immediate');
 $standby->promote;
+Lease::Node::await_grants($standby);
 is($standby->safe_psql('postgres', q{SELECT lease_token('k', 'b'), lease_try('k', 'a', '1 min'), lease_renew('k', 'b', '1 hour')}),
 	"$renewed|f|t", 'promoted: the live lease is live');
 cmp_ok($standby->safe_psql('postgres', q{SELECT lease_token('new', 'a') WHERE lease_try('new', 'a', '1 min')}),

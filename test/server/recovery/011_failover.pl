@@ -96,7 +96,7 @@ sub next_token
 	return $node->safe_psql('postgres', "SELECT lease_token('$name', 'next') WHERE lease_try('$name', 'next', '1 h')");
 }
 
-my $primary = Lease::Node::make('first', streaming => 1, wal_retrieve_retry_interval => '100ms');
+my $primary = Lease::Node::make('first', streaming => 1, wal_retrieve_retry_interval => '100ms', 'lease.failover_grace' => '1 s');
 my $seconds = $ENV{LONG} ? 10 : 1;
 my $round = 0;
 
@@ -114,6 +114,7 @@ for my $cut (0, 1, $ENV{LONG} ? map { $_ % 2 } 1 .. 6 : ())
 	};
 	my $answered = load($primary, $seconds, $cut ? ($cut_off, 0.3) : (), sub { $primary->stop('immediate') });
 	$standby->promote;
+	Lease::Node::await_grants($standby);
 	all_there($standby, $answered, $test);
 	is($standby->safe_psql('postgres', "SELECT count(*) FROM work WHERE v = $round"), 0, "$test: and is lost") if $cut;
 	cmp_ok(next_token($standby, "new $round"), '>', highest($answered), "$test: the next token is higher");
@@ -136,6 +137,7 @@ $primary->safe_psql('postgres', q{SELECT count(*) FROM generate_series(1, 100) g
 my $last = $primary->safe_psql('postgres', 'SELECT max(token) FROM dist_lock');
 $primary->stop('immediate');
 $standby->promote;
+Lease::Node::await_grants($standby);
 is($standby->safe_psql('postgres', q{SELECT lease_token('kept', 'next')}), $kept, 'asynchronous: what had arrived is there');
 is($standby->safe_psql('postgres', q{SELECT lease_token('lost', 'next') IS NULL}), 't', 'asynchronous: a grant in the lost tail is lost');
 cmp_ok(next_token($standby, 'lost'), '>', $last, 'asynchronous: the next token is higher than the lost ones');

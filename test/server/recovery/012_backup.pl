@@ -9,7 +9,7 @@ use Lease::Node;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $node = Lease::Node::make('archived', streaming => 1);
+my $node = Lease::Node::make('archived', streaming => 1, 'lease.failover_grace' => '1 s');
 $node->enable_archiving;
 $node->restart;
 sub sql { return $node->safe_psql('postgres', @_) }
@@ -43,6 +43,8 @@ sub recovered_to
 	$copy->append_conf('postgresql.conf', "recovery_target_name = '$point'\nrecovery_target_action = 'promote'\narchive_mode = off");
 	$copy->start;
 	$copy->poll_query_until('postgres', 'SELECT NOT pg_is_in_recovery()') or die "not recovered to '$point'";
+	is($copy->safe_psql('postgres', q{SET lease.failover_grace = '1 h'; SELECT lease_try('new', 'b', '1 h')}), 'f', "$point: the recovery starts a period");
+	Lease::Node::await_grants($copy);
 	return $copy;
 }
 

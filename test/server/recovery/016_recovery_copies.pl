@@ -18,7 +18,7 @@ my $grace = 3;
 my ($on_setting) = examples('failover/postgresql.conf');
 is($on_setting =~ s/'30 s'/'$grace s'/, 1, 'the example turns the setting on');
 my ($forgotten) = examples('failover/advance.sql');
-my $primary = Lease::Node::make('primary', streaming => 1, wal_retrieve_retry_interval => '100ms');
+my $primary = Lease::Node::make('primary', streaming => 1, wal_retrieve_retry_interval => '100ms', 'lease.failover_grace' => 0);
 
 sub token_of
 {

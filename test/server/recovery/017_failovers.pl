@@ -38,7 +38,7 @@ my %count = map { $_ => 0 } qw(sessions servers restarts promotions);
 # Asynchronous commits reach the disk seconds later, so a crash loses most of them.
 my $primary = Lease::Node::make('node0', streaming => 1, restart_after_crash => 'on', max_connections => 50,
 	wal_writer_delay => '10s', wal_writer_flush_after => '100MB', wal_retrieve_retry_interval => '100ms',
-	'lease.recovery_grace' => $longest_ttl);
+	'lease.recovery_grace' => $longest_ttl, 'lease.failover_grace' => $longest_ttl);
 my @ports = ($primary->port, PostgreSQL::Test::Cluster::get_free_port());
 
 # Kills all processes: a session that survives would go on to grant leases.

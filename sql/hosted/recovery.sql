@@ -1,0 +1,157 @@
+-- The recovery period, during which no lease is granted.
+-- Invariant: acquisitions flush the WAL, so only a new timeline or a restored dump can have lost one. A restart starts
+-- no recovery period.
+--
+-- The first call on a timeline records in the table `timeline` when the period ends. Each setting has its own rows:
+--   recovery_grace   named after the timeline. Any unknown timeline starts a period, and so does a restored dump.
+--   failover_grace   named after the timeline and the database, so that a copy of an idle template does not mistake the
+--                    template's last timeline for its own past. Only a promotion starts a period.
+
+-- Returns the timeline ID in eight hexadecimal digits, followed by the system identifier.
+CREATE OR REPLACE FUNCTION lease_internal.current_timeline() RETURNS text
+LANGUAGE sql AS $$
+    SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) || (pg_control_system()).system_identifier::text
+$$;
+
+-- Returns false on a server that hides its timeline, as Aurora does, and on a standby. leasectl doctor calls it too.
+CREATE OR REPLACE FUNCTION lease_internal.sees_timeline() RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    RETURN current_timeline() IS NOT NULL;
+EXCEPTION WHEN OTHERS THEN
+    RETURN false;
+END $$;
+
+-- Returns true if this installation was in use on another timeline of the same cluster.
+CREATE OR REPLACE FUNCTION lease_internal.has_changed_timeline(here text) RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT EXISTS (SELECT FROM lease_internal.timeline
+                    WHERE name <> here AND substr(name, 9) = substr(here, 9) AND noted_in = tableoid)
+$$;
+
+-- Returns when the server began to accept writes, or NULL unless the owner has pg_read_all_stats.
+CREATE OR REPLACE FUNCTION lease_internal.writable_since() RETURNS timestamptz
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'walwriter');
+EXCEPTION WHEN insufficient_privilege THEN
+    RETURN NULL;
+END $$;
+
+-- Returns the earlier of `instant` and the result of the previous call on this timeline. A rollback does not undo that,
+-- so callers that roll back after a refusal cannot start a new period after every checkpoint. The sequence holds the
+-- timeline ID above 32 bits of seconds, which are rounded up.
+CREATE OR REPLACE FUNCTION lease_internal.remember_earliest(here text, instant timestamptz) RETURNS timestamptz
+LANGUAGE plpgsql AS $$
+DECLARE
+    timeline_bits bigint := ('x' || left(here, 8))::bit(32)::bigint << 32;
+BEGIN
+    instant := LEAST(instant, (SELECT to_timestamp(last_value - timeline_bits) FROM lease_internal.promoted_by
+                                WHERE last_value >> 32 = timeline_bits >> 32));
+    PERFORM setval('lease_internal.promoted_by', timeline_bits + ceil(extract(epoch FROM instant))::bigint);
+    RETURN instant;
+-- The transaction may be read-only, and some releases of PostgreSQL damage a new unlogged sequence in a promotion.
+EXCEPTION WHEN OTHERS THEN
+    RETURN instant;
+END $$;
+
+-- Returns the time of the last checkpoint if that was on this timeline, and the next XID at that time.
+CREATE OR REPLACE FUNCTION lease_internal.last_checkpoint(here text, OUT instant timestamptz, OUT next_xid xid)
+LANGUAGE plpgsql AS $$
+BEGIN
+    SELECT c.checkpoint_time + '1 s', split_part(c.next_xid, ':', 2)::xid INTO instant, next_xid
+      FROM pg_control_checkpoint() AS c WHERE left(c.redo_wal_file, 8) = left(here, 8);
+EXCEPTION WHEN OTHERS THEN -- the server hides it
+END $$;
+
+-- Returns the earliest time that is known to follow the failover or restore. The current time alone would not do,
+-- because the first call would be refused even hours later. The WAL writer's start counts only after a failover,
+-- because a server can be older than a restored dump. For the same reason, a checkpoint counts after a restore only if
+-- it is newer than the restored rows.
+CREATE OR REPLACE FUNCTION lease_internal.recovery_start(here text) RETURNS timestamptz
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF has_changed_timeline(here) THEN
+        RETURN remember_earliest(here, LEAST(clock_timestamp(), writable_since(), (last_checkpoint(here)).instant));
+    END IF;
+    RETURN LEAST(clock_timestamp(), (SELECT instant FROM last_checkpoint(here)
+                                      WHERE age(next_xid) < (SELECT min(age(xmin)) FROM timeline)));
+END $$;
+
+-- Returns the end of one setting's period on this timeline, even if that has passed, and records it.
+CREATE OR REPLACE FUNCTION lease_internal.period_end(here text, grace interval, follows_restore boolean)
+RETURNS timestamptz LANGUAGE plpgsql AS $$
+DECLARE
+    ends_at pg_catalog.timestamptz;
+BEGIN
+    SELECT grants_from INTO ends_at FROM timeline WHERE name = here AND noted_in = tableoid ORDER BY grants_from LIMIT 1;
+    IF FOUND THEN
+        RETURN ends_at;
+    ELSIF follows_restore OR has_changed_timeline(here) THEN
+        ends_at := recovery_start(here) + grace;
+    ELSIF pg_last_wal_receive_lsn() IS NOT NULL THEN
+        -- The server was a standby, and may have missed the first call after a restore, with its row.
+        ends_at := writable_since() + grace;
+    END IF;
+    IF current_setting('transaction_read_only') = 'off' THEN
+        INSERT INTO timeline VALUES (here, COALESCE(ends_at, '-infinity'));
+    END IF;
+    RETURN ends_at;
+END $$;
+
+-- Returns the end of the recovery period, or NULL outside one.
+CREATE OR REPLACE FUNCTION lease_internal.recovery_end() RETURNS timestamptz
+LANGUAGE plpgsql AS $$
+DECLARE
+    ends_at pg_catalog.timestamptz;
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RETURN NULL;
+    END IF;
+    -- A move locks lease_row before `timeline`, and the opposite order would deadlock.
+    LOCK TABLE lease_internal.lease_row IN ACCESS SHARE MODE;
+    -- This setting comes first, because recovery_start() takes the newest row for one of the restored dump.
+    IF recovery_grace() > '0' THEN
+        ends_at := period_end(current_timeline(), recovery_grace(), follows_restore => true);
+    END IF;
+    IF sees_timeline() THEN
+        ends_at := GREATEST(ends_at, period_end(
+            format('%s/%s', current_timeline(), (SELECT oid FROM pg_database WHERE datname = current_database())),
+            failover_grace(), follows_restore => false));
+    END IF;
+    RETURN CASE WHEN ends_at > clock_timestamp() THEN ends_at END;
+END $$;
+
+-- Returns a time from which this session will find no period in force. It is IMMUTABLE so that each cached plan asks only
+-- once, which makes the check nearly free. That is safe, because only a standby changes its timeline without a restart.
+CREATE OR REPLACE FUNCTION lease_internal.no_period_from() RETURNS timestamptz
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN CASE WHEN pg_is_in_recovery() THEN 'infinity' ELSE COALESCE(recovery_end(), '-infinity') END;
+END $$;
+
+-- Returns false in a recovery period.
+CREATE OR REPLACE FUNCTION lease_internal.may_grant() RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT lease_internal.no_period_from() <= clock_timestamp() OR lease_internal.recovery_end() IS NULL
+$$;
+
+-- Tells the client why its attempt was refused. The server does not log a NOTICE by default.
+CREATE OR REPLACE FUNCTION lease_internal.notify_of_recovery_period() RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    ends_at pg_catalog.timestamptz := CASE WHEN NOT may_grant() THEN recovery_end() END;
+BEGIN
+    IF ends_at IS NOT NULL THEN
+        RAISE NOTICE object_not_in_prerequisite_state USING MESSAGE = format('leases are granted again at %s', ends_at),
+            DETAIL = 'No lease can be acquired until then. The server may have lost track of leases in a failover or '
+                     'restore, and is waiting for them to expire.';
+    END IF;
+END $$;
+
+-- The libraries call this with every attempt.
+CREATE OR REPLACE FUNCTION lease_recovery_end() RETURNS timestamptz
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    RETURN CASE WHEN NOT may_grant() THEN recovery_end() END;
+END $$;

@@ -1,0 +1,82 @@
+# The setting failover_grace survives upgrades and moves, and a server that hides its timeline works without it.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Hosted;
+use Lease::Node;
+use Lease::Releases qw(need_sources);
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+need_sources('1.1', '1.9.5');
+my $node = Lease::Node::with_both_forms('grace', streaming => 1);
+my $grace = 'SELECT lease_internal.failover_grace()';
+
+sub run_script
+{
+	my ($database, $name, @options) = @_;
+	return Lease::Hosted::script($node, $database, $name, '-q', @options);
+}
+
+sub grants
+{
+	my ($database, $name) = @_;
+	return $node->safe_psql($database, "SET ROLE tenant; SELECT lease_try('$name', 'me', '1 h')") eq 't';
+}
+
+for my $value ('00:00:00', '00:01:30', '00:00:30')
+{
+	$node->safe_psql('hosted', "CALL lease_internal.configure('failover_grace', '$value')");
+	# Without this view, the script installs all its routines again.
+	$node->safe_psql('hosted', 'DROP VIEW lease_recovery');
+	is(run_script('hosted', 'lease-hosted', '-U', 'tenant') . $node->safe_psql('hosted', $grace), $value, "another run keeps $value");
+	is(run_script('hosted', 'move-to-extension') . $node->safe_psql('hosted', q{SELECT current_setting('lease.failover_grace')::interval FROM lease_token('x', 'y')}),
+		$value, 'so does the move to the extension');
+	is(run_script('hosted', 'move-to-hosted') . $node->safe_psql('hosted', $grace), $value, 'and the move back');
+}
+
+$node->safe_psql('hosted', 'DROP FUNCTION lease_internal.failover_grace; DROP SEQUENCE lease_internal.promoted_by');
+like(run_script('hosted', 'lease-hosted', '-U', 'tenant'), qr/WARNING: +function lease_internal.failover_grace\(\) was dropped/, 'the script reports a lost setting');
+
+my $dump = $node->basedir . '/dump';
+system_or_bail('pg_dump', '-f', $dump, $node->connstr('hosted'));
+my $replace = q{ALTER FUNCTION pg_current_wal_lsn RENAME TO hidden;
+	CREATE FUNCTION pg_catalog.pg_current_wal_lsn() RETURNS pg_lsn LANGUAGE plpgsql AS $$ BEGIN RAISE %s; END $$};
+my %hide = (
+	revoked => 'REVOKE EXECUTE ON FUNCTION pg_control_system, pg_control_checkpoint FROM PUBLIC',
+	unsupported => sprintf($replace, 'feature_not_supported'),
+	failing => sprintf($replace, 'internal_error'));
+for my $how (sort keys %hide)
+{
+	for my $database ($how, "${how}_dump")
+	{
+		$node->safe_psql('postgres', "CREATE DATABASE $database OWNER tenant");
+		$node->safe_psql($database, $hide{$how});
+		system_or_bail('psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-o', '/dev/null', '-f', $dump, $node->connstr($database)) if $database ne $how;
+		is(run_script($database, 'lease-hosted', '-U', 'tenant'), '', "$database: the script runs with a hidden timeline") for 1 .. 2;
+		$node->safe_psql($database, q{SET ROLE tenant; CALL lease_internal.configure('failover_grace', '1 h')});
+		ok(grants($database, 'before'), "$database: it grants");
+	}
+}
+
+for my $release ('1.1', '1.9.5')
+{
+	$node->safe_psql('postgres', qq{CREATE DATABASE "hosted $release" OWNER tenant});
+	run_script("hosted $release", $_, '-U', 'tenant') for "../build/$release/sql/lease-hosted", 'lease-hosted';
+}
+$node->safe_psql('postgres', qq{CREATE DATABASE "$_"}) for 'extension updated', 'extension 1.9';
+$node->safe_psql('extension updated', q{CREATE EXTENSION lease VERSION '1.0'; ALTER EXTENSION lease UPDATE});
+$node->safe_psql('extension 1.9', q{CREATE EXTENSION lease VERSION '1.9'});
+
+my $standby = Lease::Node::standby_of($node, 'standby');
+$node->stop('immediate');
+$node = $standby;
+$node->promote;
+ok(!grants($_, 'after'), "$_ is protected") for 'hosted', 'hosted 1.1', 'hosted 1.9.5', 'extension updated', 'extension 1.9';
+ok(grants($_, 'after'), "$_ grants after a failover") for map { ($_, "${_}_dump") } sort keys %hide;
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();

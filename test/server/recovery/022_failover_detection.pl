@@ -1,0 +1,169 @@
+# Only a promotion that may have lost leases starts the period of failover_grace, and it is counted from the promotion.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../../harness/lib";
+
+use Lease::Node;
+use Lease::Session;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my @forms = qw(extension hosted);
+my $node = Lease::Node::with_both_forms('first', streaming => 1, wal_retrieve_retry_interval => '100ms');
+my $count = 0;
+
+sub grants
+{
+	my ($database) = @_;
+	return $node->safe_psql($database, sprintf q{SELECT lease_try('job %d', 'me', '1 s')}, ++$count) eq 't';
+}
+
+sub set_grace
+{
+	my ($setting, $value) = @_;
+	$node->safe_psql('extension', "ALTER DATABASE extension SET lease.$setting = '$value'");
+	$node->safe_psql('hosted', "CALL lease_internal.configure('$setting', '$value')");
+	return;
+}
+
+# Stops the primary in this mode, and promotes a new standby. Returns a time after the promotion.
+sub promote
+{
+	my ($mode, $before_stop) = @_;
+	my $standby = Lease::Node::standby_of($node, 'standby' . ++$count);
+	$before_stop->($standby) if $before_stop;
+	$node->stop($mode);
+	Lease::Node::unhurt($node);
+	$node = $standby;
+	$node->promote;
+	return $node->safe_psql('postgres', 'SELECT now()');
+}
+
+sub await_time
+{
+	my ($time) = @_;
+	return $node->poll_query_until('postgres', "SELECT now() > $time") || die "$time does not come";
+}
+
+sub restore
+{
+	my ($form, $copy, @options) = @_;
+	my $dump = $node->basedir . '/dump';
+	system_or_bail('pg_dump', @options, '-f', $dump, $node->connstr($form));
+	$node->safe_psql('postgres', "CREATE DATABASE $copy");
+	return system_or_bail('psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-o', '/dev/null', '-f', $dump, $node->connstr($copy));
+}
+
+subtest 'no promotion' => sub {
+	ok(grants($_), "$_: a new database grants") for @forms;
+	for my $mode (qw(fast immediate))
+	{
+		$node->stop($mode);
+		$node->start;
+		ok(grants($_), "$_: no period after a stop in mode $mode") for @forms;
+	}
+};
+
+subtest 'a switchover' => sub {
+	promote('fast');
+	ok(grants('extension'), 'the extension starts no period');
+	ok(!grants('hosted'), 'the hosted script cannot tell');
+	# The shutdown checkpoint then begins a segment, as it does with archive_mode.
+	promote('fast', sub { $node->safe_psql('postgres', 'SELECT pg_switch_wal()') });
+	ok(grants('extension'), 'nor after a second one');
+};
+
+subtest 'a clean shutdown that the standby has missed' => sub {
+	promote('fast', sub { Lease::Node::cut_off($node, @_) });
+	ok(!grants($_), "$_: it starts a period") for @forms;
+};
+
+subtest 'a switchover during a period' => sub {
+	my $next = Lease::Node::standby_of($node, 'next');
+	$next->backup('last');
+	my $last = Lease::Server->new('last');
+	$last->init_from_backup($next, 'last', has_streaming => 1);
+	$last->start;
+	$node->stop('immediate');
+	$next->promote;
+	my $end = $next->safe_psql('extension', 'SELECT lease_recovery_end()');
+	$next->wait_for_catchup($last, 'replay', $next->lsn('flush'));
+	$next->stop;
+	$node = $last;
+	$node->promote;
+	is($node->safe_psql('extension', 'SELECT lease_recovery_end()'), $end, 'the period continues');
+	isnt($end, '', 'there was one');
+};
+
+subtest 'the WAL of the promotion is gone' => sub {
+	promote('immediate');
+	my $segment = $node->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_lsn())');
+	$node->safe_psql('postgres', q{SELECT pg_logical_emit_message(false, '', ''), pg_switch_wal(); CHECKPOINT}) for 1 .. 2;
+	ok(!-e $node->data_dir . "/pg_wal/$segment", 'checkpoints have removed the segment');
+	ok(!grants('extension'), 'the period continues');
+};
+
+subtest 'both settings' => sub {
+	for my $case ([ '1 h', '2 h' ], [ '2 h', '1 h' ])
+	{
+		set_grace(failover_grace => $case->[0]);
+		set_grace(recovery_grace => $case->[1]);
+		promote('immediate');
+		is($node->safe_psql($_, q{SELECT remaining BETWEEN '110 min' AND '121 min' FROM lease_recovery}), 't', "$_: the later end of @$case counts") for @forms;
+		set_grace(recovery_grace => '0');
+		$node->safe_psql('extension', 'ALTER SEQUENCE dist_lock_grace RESTART');
+	}
+};
+
+subtest 'zero' => sub {
+	set_grace(failover_grace => '0');
+	promote('immediate');
+	ok(grants($_), "$_: there is no period") for @forms;
+};
+
+subtest 'a late first call' => sub {
+	set_grace(failover_grace => '2 s');
+	$node->safe_psql('postgres', 'CREATE DATABASE idle_template TEMPLATE hosted');
+	$node->safe_psql('idle_template', q{SELECT lease_try('template', 'me', '1 s')});
+	my $promoted = promote('immediate');
+	await_time("timestamptz '$promoted' + '3 s'");
+	$node->safe_psql('postgres', 'CHECKPOINT');
+	ok(grants('extension'), 'the extension has no period');
+
+	my $attempt = q{BEGIN; SELECT lease_try('late', 'me', '1 s'); ROLLBACK};
+	is($node->safe_psql('hosted', $attempt), 'f', 'without pg_read_all_stats, the hosted script counts from the last checkpoint');
+	await_time($node->safe_psql('postgres', q{SELECT format('timestamptz %L', now() + '3 s')}));
+	$node->safe_psql('postgres', 'CHECKPOINT');
+	is($node->safe_psql('hosted', $attempt), 't', 'but only once, even if every call rolls back');
+
+	$node->safe_psql('postgres', 'CREATE DATABASE from_idle TEMPLATE idle_template');
+	ok(grants('from_idle'), 'a copy of a template that was idle since the promotion has no period');
+
+	$node->safe_psql('postgres', 'GRANT pg_read_all_stats TO tenant');
+	$promoted = promote('immediate');
+	await_time("timestamptz '$promoted' + '3 s'");
+	$node->safe_psql('postgres', 'CHECKPOINT');
+	ok(grants('hosted'), 'with pg_read_all_stats, the hosted script has no period');
+};
+
+subtest 'copies of a database' => sub {
+	for my $form (@forms)
+	{
+		restore($form, "${form}_dump");
+		restore($form, "${form}_schema", '--schema-only');
+		$node->safe_psql('postgres', "CREATE DATABASE ${form}_copy TEMPLATE $form");
+	}
+	$node->append_conf('postgresql.conf', "lease.failover_grace = '2 s'");
+	$node->reload;
+	ok(grants($_), "$_ has no period") for map { ("${_}_dump", "${_}_schema", "${_}_copy") } @forms;
+
+	$node->safe_psql($_, q{CALL lease_internal.configure('failover_grace', '1 h')}) for qw(hosted hosted_dump hosted_schema hosted_copy);
+	restore('hosted', 'hosted_unused');
+	promote('immediate', sub { $node->wait_for_catchup(@_, 'replay', $node->lsn('flush')) });
+	ok(!grants("hosted_$_"), "hosted_$_ is protected") for qw(dump schema copy unused);
+};
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();
