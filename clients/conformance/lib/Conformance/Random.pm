@@ -37,7 +37,7 @@ sub play
 	$rules->judge_runs;
 	$s->{summary} = $history->summary;
 	die $rules->report if $rules->report;
-	$s->expect($history->count($_), "some calls end with $_") for qw(done busy), $s->has_function('lease_run_start') ? 'own' : ();    # only runs fail
+	$s->expect($history->count($_), "some calls end with $_") for qw(done busy own);
 	return;
 }
 

@@ -17,7 +17,9 @@ use Time::HiRes qw(sleep time);
 
 my $ttl = 3;    # seconds, unless a scenario says more
 my $start = 90;    # seconds in which a probe starts, also on a busy machine
+my $failover_grace = '12 s';
 
+sub failover_grace { return $failover_grace }
 sub ttl { return $ttl }
 sub time_to_start { return $start }
 
@@ -274,11 +276,11 @@ sub break_it { my ($self, $name) = @_; $self->sql(sprintf "SELECT 1/lease_break(
 # The next renewal notices that the lease is broken. A busy machine can delay it, so this does not look at the time.
 sub loses_by_next_renewal
 {
-	my ($self, $probe, $name, $statements) = @_;
+	my ($self, $probe, $name) = @_;
 	$self->break_it($name);
 	my $renewals = $self->calls('lease_renew\w*');
 	$self->ends($probe, 'lost');
-	return $self->expect($self->calls('lease_renew\w*') <= $renewals + ($statements // 1), 'the next renewal notices');
+	return $self->expect($self->calls('lease_renew\w*') <= $renewals + 1, 'the next renewal notices');
 }
 
 sub await_renewal
@@ -313,6 +315,19 @@ sub control_server
 sub stop_server { my ($self, $mode) = @_; delete $self->{look}; return $self->control_server('stop', '-m', $mode // 'fast') }
 sub start_server { my ($self) = @_; $self->control_server('start'); return $self->{look} = $self->session }
 sub restart_server { my ($self) = @_; $self->stop_server; return $self->start_server }
+
+# Lets the server crash, restarts it as a standby, and promotes it. Returns the end of the recovery period, which the
+# scenario has to outlast.
+sub fail_over
+{
+	my ($self) = @_;
+	$self->sql("CALL lease_internal.configure('failover_grace', '$failover_grace')") if $ENV{HOSTED};
+	$self->stop_server('immediate');
+	append_to_file($self->{node}->data_dir . '/standby.signal', '');
+	$self->start_server;
+	$self->control_server('promote');
+	return $self->sql('SELECT extract(epoch FROM lease_recovery_end())');
+}
 
 # Time between the last step of that work and the expiry of its leases
 sub left { my ($self, $probe) = @_; return min(@{ $self->{expiry} }{ split /,/, $probe->token }) - $probe->last_tick }

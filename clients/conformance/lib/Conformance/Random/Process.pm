@@ -10,7 +10,7 @@ use Time::HiRes qw(time);
 sub new
 {
 	my ($class, $stage, $history, $letter, $relay, %env) = @_;
-	my @workers = Conformance::Random::Workers::all($letter, $stage->has_function('lease_run_start'));
+	my @workers = Conformance::Random::Workers::all($letter);
 	return bless {
 		stage => $stage, history => $history, letter => $letter, relay => $relay, read => 0, logged => 0,
 		jobs => $stage->jobs(%env, PGHOST => '127.0.0.1', PGPORT => $relay->{port}),

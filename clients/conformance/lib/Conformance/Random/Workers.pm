@@ -48,8 +48,8 @@ my %kinds = (
 # Returns the workers of a process.
 sub all
 {
-	my ($process, $has_runs) = @_;
-	my %count = (leader => 1, rival => 3, lock => 5, order => 4, main => 1, run => $has_runs ? 3 : 0);
+	my ($process) = @_;
+	my %count = (leader => 1, rival => 3, lock => 5, order => 4, main => 1, run => 3);
 	return map { my $kind = $_; map { "$kind$_$process" } 1 .. $count{$kind} } sort keys %count;
 }
 

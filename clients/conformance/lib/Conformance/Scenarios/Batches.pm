@@ -36,7 +36,7 @@ sub connected
 sub were_combined
 {
 	my ($s) = @_;
-	return if !$s->{language}{combines} || !$s->has_function('lease_try_each');
+	return if !$s->{language}{combines};
 	return $s->expect($s->calls('lease_try_each'), 'calls are combined');
 }
 

@@ -149,7 +149,7 @@ my %scenarios = (
 		$s->expect($s->is_free('a'), 'the other one is released');
 
 		$s->pause(1.5 * $ttl);
-		$s->loses_by_next_renewal($probe, 'd', $s->has_function('lease_renew_each') ? 1 : 2);
+		$s->loses_by_next_renewal($probe, 'd');
 		$s->expect($s->is_free('c'), 'the other one is released');
 	} ],
 	35 => [ 'a note', 2, sub {
