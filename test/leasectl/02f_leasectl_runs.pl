@@ -49,8 +49,9 @@ is(leasectl('run', 'job', '--once', q{it's $1}, @tell), "0|it's \$1/1\n|", 'the 
 is(leasectl('run', 'job', '--once', q{it's $1}, '-E', 9, @tell), '0||', 'a key that has succeeded gives status 0 and no output');
 is(sql('SELECT grants FROM leases'), 1, 'a key that has succeeded takes no lease');
 is(leasectl('run', 'job', @twice, 'sh', '-c', "exit $_"), "$_||", "a failed attempt exits with the command's $_") for 3, 4;
-is(leasectl('run', 'job', @twice, @tell), '75||', 'a key without attempts left gives the status of a conflict');
-like(leasectl('run', 'job', @twice, '-v', '-E', 9, @tell), qr/^9\|\|.*"k" of "job" has used up its attempts/, '-v says that the attempts are used up');
+my $used_up = qq{leasectl: the key "k" of "job" has used up its attempts (--attempts 2); to let it run again: leasectl forget "job" "k"\n};
+is(leasectl('run', 'job', @twice, @tell), "75||$used_up", 'a key without attempts left gives the status of a conflict, and the way on');
+is(leasectl('run', 'job', @twice, '-E', 9, @tell), "9||$used_up", 'also with another status');
 like(leasectl('doctor'), qr/^warning +runs +"job": the last run failed \(exit status 4\): attempt 2 for the key "k", .*; check the job's log, and if no attempts are left, use leasectl forget to let the key run again$/m, 'doctor shows a failed last run');
 is(leasectl(qw(run job --once k --attempts 3 --also a --note n), @tell), "0|k/3\n|", 'a higher limit allows another attempt');
 like(leasectl('doctor'), qr/^ok +runs /m, 'a success ends the warning of doctor');
