@@ -15,7 +15,7 @@ spec:
           containers:
             - name: report
               image: nightly-report # your image, built FROM leasectl
-              command: [leasectl, run, nightly-report, --once-per, 1d, --zone, Europe/Berlin, --start, "03:00", --attempts, "3", --wait, 2h, --timeout, 1h, --verbose, --]
+              command: [leasectl, run, nightly-report, --once-per, 1d, --zone, Europe/Berlin, --start, "03:00", --attempts, "3", --retry-after, 5min, --wait, 2h, --timeout, 1h, --verbose, --]
               args: [/usr/local/bin/nightly-report]
               securityContext: # for the Pod Security level "restricted"
                 runAsNonRoot: true # the image's USER must be a number

@@ -115,6 +115,15 @@ for my $scheduler (sort keys %command)
 }
 sql(q{SELECT lease_release('nightly-report', 'slow-machine')});
 
+# A short outage at the job's destination must not use up all attempts.
+for my $file (qw(by-hand.sh nightly-report.cron catch-up.cron nightly-report.service ../containers/cronjob.yml))
+{
+	my ($line) = (example($file) =~ tr/,//dr) =~ /(leasectl run .* --)[] ]/;
+	five("$line false" =~ s/--wait 2h/--wait 3s/r =~ s/--start "03:00"/--start $start/r);
+	is(sql('SELECT count(*) FROM lease_runs'), 1, "$file: the other machines do not retry a failure immediately");
+	sql('SELECT lease_run_forget(name, key) FROM lease_runs');
+}
+
 # Completion.
 sub complete
 {
