@@ -105,12 +105,14 @@ sub until_true
 
 # A leader, its successor, and a follower.
 {
-	my ($leader, $follower) = examples('leader/leader.sh', 'leader/follow.sh');
+	my ($leader) = examples('leader/supervisord.conf') =~ /^command=(.*)/m;
+	my $follower = examples('leader/follow.sh');
 	file('lead', "#!/bin/sh\nhostname >>led\necho held \$LEASE_OWNER >>owners\nexec sleep 1000\n");
 	file('follow', "#!/bin/sh\necho \"\$1 \$2\" >>followed\n");
-	file('leader.sh', $leader);
+	# Like a supervisor that signals both its child and the group, this script makes leasectl get TERM twice.
+	file('supervise', "trap 'kill \$!; wait \$!' TERM\n$leader & wait \$!\n");
 	my $follow = start('proxy', $follower);
-	my $run = 'setsid bash leader.sh & echo $! >>pid-$(hostname); wait';
+	my $run = 'setsid bash supervise & echo $! >>pid-$(hostname); wait';
 	my $one = start('node-a', $run);
 	ok(until_true(sub { join(' ', lines('led')) eq 'node-a' }), 'leader: the first one leads');
 	my @twins = map { start('node-b', $run) } 1, 2;

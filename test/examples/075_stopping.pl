@@ -25,7 +25,6 @@ sub has_waiters { my ($count) = @_; return Lease::Ctl::wait_for(sub { sql('SELEC
 local $ENV{PGUSER} = sql('SELECT current_user');
 
 my @shells = ('dash', 'bash', 'busybox sh');
-my @loops = qw(leader.sh pooled.sh);
 my $unshare = 'unshare --user --map-root-user --pid --fork --mount-proc';
 
 sub file { my ($name, $text) = @_; return write_executable("$dir/$name", $text) }
@@ -79,63 +78,42 @@ sub stops_everything
 	return;
 }
 
-# Runs a script on two nodes, and stops both. Its command must be a program() that prints the name of the lease.
-sub stop_nodes
+# Runs start.sh on two nodes, and stops both.
+sub stop_migration
 {
-	my ($shell, $script, $stop, $name, $status) = @_;
+	my ($shell, $stop) = @_;
 	skip_without($shell, $stop);
-	my ($holder, $stop_holder) = $stops{$stop}->("$shell $script");
-	$holder->prints(qr/^$name \d+$/m) or die $holder->err;
-	my ($waiter, $stop_waiter) = $stops{$stop}->("$shell $script");
+	my ($holder, $stop_holder) = $stops{$stop}->("$shell start.sh");
+	$holder->prints(qr/^migrations \d+$/m) or die $holder->err;
+	my ($waiter, $stop_waiter) = $stops{$stop}->("$shell start.sh");
 	has_waiters(1) or die $waiter->err;
 
 	$stop_waiter->();
-	is($waiter->status, $status, "the waiter's script exits with $status");
+	is($waiter->status, 1, "the waiter's script exits with 1");
 	$stop_holder->();
-	is($holder->status, $status, "the holder's script exits with $status");
-	is(lease($name, 'state, last_end'), 'free|released', 'the lease has been released by then');
-	like($holder->out . $waiter->out, qr/\A$name \d+\n$name stops\n\z/, 'the command was told to stop, and nothing started afterwards');
+	is($holder->status, 1, "the holder's script exits with 1");
+	is(lease('migrations', 'state, last_end'), 'free|released', 'the lease has been released by then');
+	like($holder->out . $waiter->out, qr/\Amigrations \d+\nmigrations stops\n\z/, 'the command was told to stop, and nothing started afterwards');
 	return;
 }
 
-# The loops run at the same time, each in its own database, because they take seconds to notice a loss.
-sub restart_leaders
+sub output { return slurp_file("$dir/output") }
+
+# Waits until this many leaders have started, and returns the process ID of the last one.
+sub await_leader
 {
-	my ($shell) = @_;
-	skip_without($shell);
-	my %scripts;
-	for my $loop (@loops)
-	{
-		my $database = "$shell $loop" =~ s/\W/_/gr;
-		sql("CREATE DATABASE $database");
-		Lease::Node::install($node, $database);
-		$scripts{$database} = start("$shell $loop", PGDATABASE => $database);
-	}
-	my $await_leader = sub {
-		my ($script, $number) = @_;
-		Lease::Ctl::wait_for(sub { (() = $script->out =~ /^leader \d+$/mg) >= $number });
-		return ($script->out =~ /^leader (\d+)$/mg)[ $number - 1 ];
-	};
-	kill KILL => $await_leader->($_, 1) // die $_->err for values %scripts;
-	for my $database (sort keys %scripts)
-	{
-		ok($await_leader->($scripts{$database}, 2), "$database: the leader starts again after a crash");
-		sql(q{SELECT lease_break('leader')}, $database);
-	}
-	for my $database (sort keys %scripts)
-	{
-		ok($await_leader->($scripts{$database}, 3), "$database: the leader starts again after a lost lease");
-		$scripts{$database}->signal('TERM');
-		is($scripts{$database}->status, 0, "$database: the script still exits after TERM");
-	}
-	return;
+	my ($number) = @_;
+	my $pid;
+	Lease::Ctl::wait_for(sub { $pid = (output() =~ /^(?:old|new) (\d+)$/mg)[ $number - 1 ] });
+	return $pid;
 }
 
-sub deploy_with_supervisord
+sub supervisorctl { my ($command) = @_; my $run = start("supervisorctl -c supervisord.conf $command"); $run->status; return $run->out }
+
+sub lead_with_supervisord
 {
-	my ($loop) = @_;
 	plan skip_all => 'supervisord is not installed' if !Lease::Clients::works('supervisord', '--version');
-	my $program = examples('leader/supervisord.conf') =~ s/leader\.sh/$loop/r =~ s{/srv/app}{$dir}r =~ s/^environment=.*\n//mr;
+	my $program = examples('leader/supervisord.conf') =~ s{/srv/app}{$dir}r =~ s/^environment=.*\n//mr;
 	file('supervisord.conf', <<~"END");
 		[supervisord]
 		nodaemon=true
@@ -147,22 +125,48 @@ sub deploy_with_supervisord
 		[supervisorctl]
 		serverurl=unix://$dir/socket
 		${program}stdout_logfile=$dir/output
+		redirect_stderr=true
 		END
 	file('output', '');
-	program('lead', 'old');
+	file('lead', "#!/bin/sh\nexit 3\n");
+	$node->stop;
 	my $supervisord = start('supervisord -c supervisord.conf');
-	Lease::Ctl::wait_for(sub { slurp_file("$dir/output") =~ /^old/ }) or die $supervisord->out, $supervisord->err;
+	ok(Lease::Ctl::wait_for(sub { output() =~ /retrying/ }), 'leasectl waits for a database that is down at the start');
+	$node->start;
+	ok(Lease::Ctl::wait_for(sub { (() = $supervisord->out =~ /exited: leader \(exit status 3;/g) > 4 }),
+		'supervisord logs each crash, and does not give up after its three retries');
+	program('lead', 'old');
+	await_leader(1) or die $supervisord->out, output();
 
 	program('lead', 'new');
-	is(start('supervisorctl -c supervisord.conf restart leader')->status, 0, 'supervisorctl restarts the script');
-	Lease::Ctl::wait_for(sub { slurp_file("$dir/output") =~ /^new/m });
-	like(slurp_file("$dir/output"), qr/\Aold \d+\nold stops\nnew \d+\n\z/, 'the old version stops, and the new one leads');
+	supervisorctl('restart leader');
+	await_leader(2);
+	like(output(), qr/^old \d+\n(?:Terminated\n)?old stops\nnew \d+\n\z/m, 'after a restart, the old version stops, and the new one leads');
 	is(lease('leader', 'last_end'), 'released', 'the old version has released the lease');
+	supervisorctl('signal HUP leader');
+	ok(await_leader(3), 'the leader starts again after HUP');
 
-	is(start('supervisorctl -c supervisord.conf signal HUP leader')->status, 0, 'supervisorctl sends HUP');
-	ok(Lease::Ctl::wait_for(sub { slurp_file("$dir/output") =~ /^new stops\nnew \d+$/m }), 'supervisord starts the script again');
+	$node->stop;
+	ok(Lease::Ctl::wait_for(sub { output() =~ /lost the lease.*retrying/s }), 'after an outage has cost the lease, the next leasectl waits');
+	$node->start;
+	ok(my $leader = await_leader(4), 'the leader is back after the outage');
+
+	kill KILL => supervisorctl('pid leader') =~ /^(\d+)$/;
+	ok(Lease::Ctl::wait_for(sub { !Lease::Ctl::is_alive($leader) }), 'the leader does not outlive a killed leasectl');
 	$supervisord->signal('TERM');
 	is($supervisord->status, 0, 'supervisord shuts down');
+	return;
+}
+
+sub verify_unit
+{
+	plan skip_all => 'systemd-analyze is not installed' if !Lease::Clients::works('systemd-analyze', '--version');
+	my ($unit, $program) = examples('leader/leader.service', 'leader/supervisord.conf');
+	is_deeply([ $unit =~ /^ExecStart=(.*)/m ], [ $program =~ /^command=(.*)/m ], 'it has the same command as supervisord');
+	append_to_file("$dir/leader.service", $unit =~ s/^ExecStart=\Kleasectl/Lease::Ctl::path()/mer);
+	my $verify = start('systemd-analyze verify --man=no ./leader.service');
+	$verify->status;
+	unlike($verify->out . $verify->err, qr/leader\.service/, 'systemd accepts it');
 	return;
 }
 
@@ -178,6 +182,19 @@ sub finish_migration
 	is($script->status, 0, 'the script continues after a successful migration');
 	like($script->out, qr/^application$/m, 'the application starts');
 	unlike($script->out, qr/kill/, 'the trap is gone by then');
+
+	file('migrate', "#!/bin/sh\nexec cat\n");
+	file('input', "CREATE TABLE t ();\n");
+	$script = start("$shell start.sh <input");
+	like($script->status . $script->out, qr/\A0CREATE TABLE t \(\);\napplication$/m, 'the migration gets the standard input of the script');
+	$script = start("$shell start.sh <&-");
+	isnt($script->status, 0, 'the script fails if it has no standard input to pass on');
+
+	my $terminal = IO::Pty->new;
+	file('migrate', "#!/bin/sh\nread answer\necho \$answer\n");
+	$script = start("setsid --wait --ctty $shell start.sh <" . $terminal->ttyname);
+	syswrite $terminal, "yes\n";
+	like($script->status . $script->out, qr/\A0yes\napplication$/m, 'the migration can read from a terminal');
 
 	hold('migrations');
 	# On a slow machine, the wait can time out before leasectl has connected.
@@ -197,17 +214,8 @@ sub stop_command
 	return;
 }
 
-file($_, examples("leader/$_")) for @loops;
-program('lead', 'leader');
-for my $shell (@shells)
-{
-	for my $loop (@loops)
-	{
-		stops_everything("$loop in $shell, $_", sub { stop_nodes($shell, $loop, $_, 'leader', 0) }) for sort keys %stops;
-	}
-	stops_everything("the loops in $shell restart their leader", sub { restart_leaders($shell) });
-}
-stops_everything("$_ under supervisord", sub { deploy_with_supervisord($_) }) for @loops;
+stops_everything('a leader under supervisord', \&lead_with_supervisord);
+subtest "a leader's unit for systemd" => \&verify_unit;
 
 # The recipe must not wait for another background job of its script, such as a proxy.
 my $proxy = 'while kill -0 $$ 2>/dev/null; do sleep 0.05; done &';
@@ -217,7 +225,7 @@ file('impatient.sh', $start =~ s/10min/100ms/r);
 for my $shell (@shells)
 {
 	program('migrate', 'migrations');
-	stops_everything("a migration in $shell, $_", sub { stop_nodes($shell, 'start.sh', $_, 'migrations', 1) }) for sort keys %stops;
+	stops_everything("a migration in $shell, $_", sub { stop_migration($shell, $_) }) for sort keys %stops;
 	stops_everything("a migration in $shell that is not interrupted", sub { finish_migration($shell) });
 }
 

@@ -111,13 +111,15 @@ subtest 'leasectl watch moves from a TCP proxy to the pooler' => sub {
 	$proxy->stop;
 };
 
-subtest 'pooled.sh' => sub {
+subtest 'the command of a leader' => sub {
 	append_to_file("$dir/lead", "#!/bin/sh\necho \$\$\nexec sleep 999\n");
 	chmod 0755, "$dir/lead" or die $!;
-	my @loop = ('sh', '-c', "cd '$dir' || exit\n" . examples('leader/pooled.sh'), \%pooled);
-	my $leader = Lease::Ctl::start_program($node, @loop);
+	my ($command) = examples('leader/supervisord.conf') =~ /^command=(.*)/m;
+	# With this trap, leasectl gets the TERM of stop() twice.
+	my @node = ('sh', '-c', "cd '$dir' || exit\ntrap 'kill \$!; wait \$!' TERM\n$command & wait \$!", \%pooled);
+	my $leader = Lease::Ctl::start_program($node, @node);
 	$leader->prints(qr/^\d+$/) or die $leader->err;
-	my @standbys = map { Lease::Ctl::start_program($node, @loop) } 1 .. 3;
+	my @standbys = map { Lease::Ctl::start_program($node, @node) } 1 .. 3;
 	await_waiters('leader', 3);
 	leader_stays('with three standbys');
 	is(join('', map { $_->out } @standbys), '', 'no standby has started its command');
@@ -128,19 +130,32 @@ subtest 'pooled.sh' => sub {
 	stop(@standbys);
 };
 
+subtest 'a wait of several slices' => sub {
+	sql(q{SELECT lease_try('sliced', 'first', '1 h')});
+	my $offset = -s $node->logfile;
+	my $waiter = pooled(qw(run sliced --wait 5s true));
+	is($waiter->status . $waiter->err, 75, 'it times out silently');
+	cmp_ok($waiter->{took}, '>=', 5, 'after its whole time');
+	my @slices = slurp_file($node->logfile, $offset) =~ /\$1 = 'sliced'.*\$4 = '00:00:([\d.]+)'/g;
+	ok(@slices > 1 && !grep({ $_ > 2 } @slices), 'no statement waits for more than 2 s') or diag("@slices");
+};
+
 subtest 'long waits' => sub {
 	sql(q{SELECT lease_try('turn', 'first', '1 h')});
+	my $proxy = Lease::Relay->new($node);
+	my @routes = ({}, { PGHOST => '127.0.0.1', PGPORT => $proxy->{port} });
 	my @waiters;
 	for my $position (1 .. 5)
 	{
-		push @waiters, pooled(qw(run turn --wait forever sh -c), "echo $position >>'$dir/order'");
+		push @waiters, Lease::Ctl::start($node, qw(run turn -d transaction --wait forever sh -c), "echo $position >>'$dir/order'", $routes[ $position % 2 ]);
 		await_waiters('turn', $position);
 	}
-	# Short statements would change the order only when they return, so the first waiter has to outlast one.
-	$node->poll_query_until('transaction', q{SELECT min(since) < now() - interval '2 s' FROM lease_waiters WHERE name = 'turn'}) or die 'no wait is long';
+	# Short statements would change the order only when they return, so the waiters have to outlast one.
+	$node->poll_query_until('transaction', q{SELECT max(since) < now() - interval '2.5 s' FROM lease_waiters WHERE name = 'turn'}) or die 'no wait is long';
 	sql(q{SELECT lease_release('turn', 'first')});
 	$_->status for @waiters;
-	is(slurp_file("$dir/order"), "1\n2\n3\n4\n5\n", 'five waiters are served in order');
+	is(slurp_file("$dir/order"), "1\n2\n3\n4\n5\n", 'waiters with direct connections or a TCP proxy are served in order');
+	$proxy->stop;
 
 	my $broken = pooled(qw(run broken --ttl 5s sh -c), 'echo on; exec sleep 999');
 	my $holder = pooled(qw(run holder --ttl 5s sh -c), 'echo on; exec sleep 999');
@@ -150,18 +165,21 @@ subtest 'long waits' => sub {
 	unlike($broken->err, qr/waiters/, 'and its holder does not blame waiters');
 
 	sql(q{SELECT lease_try('turn', 'first', '1 h')});
-	my $waiter = pooled(qw(run turn --wait forever true));
+	my $long = Lease::Ctl::start_program($node, qw(psql -Xc), q{CALL lease_acquire('turn', 'program', '1 h')}, \%pooled);
 	await_waiters('turn', 1);
+	my $waiter = pooled(qw(run turn --wait forever true));
+	await_waiters('turn', 2);
 	my $console = $pooler->console->send('PAUSE');
-	is($holder->status, 76, 'a long wait stalls a PAUSE until the holder of another lease has lost it');
+	is($holder->status, 76, 'a long wait in SQL stalls a PAUSE until the holder of another lease has lost it');
 	like($holder->err, qr/^leasectl: waiters may have blocked the renewals/m, 'that holder names waiters as a possible cause');
 
 	sql(examples('leader/end-stall.sql'));
 	is($console->got, '', 'end-stall.sql lets the PAUSE finish');
 	$console->must('RESUME');
+	$long->status;
 	await_waiters('turn', 1);
 	sql(q{SELECT lease_release('turn', 'first')});
-	is($waiter->status, 0, 'the terminated waiter joins the queue again, and gets the lease');
+	is($waiter->status, 0, 'leasectl joins the queue again, and gets the lease');
 };
 
 my $refused = pooled(qw(run refused --ttl 5s sh -c), 'echo on; exec sleep 999');
