@@ -46,6 +46,16 @@ test('a keep of zero is no keep, and an invalid one is refused before the callba
   assert.equal(await state('zero'), 'cooling, released');
 });
 
+test('a TTL or keep above ten years is refused by its name, before the callback starts', async () => {
+  for (const option of ['ttl', 'keep']) {
+    const refusal = { code: '22023', message: `${option} exceeds ten years` };
+    const calls = ['ages', 'eons', ['ages', 'eons']].map((names) => leases.run(names, { [option]: 30e12 }, fail));
+    await Promise.all(calls.map((call) => assert.rejects(call, refusal)));
+    await assert.rejects(leases.acquire('ages', { [option]: 30e12 }), refusal);
+  }
+  assert.equal(await state('ages'), undefined);
+});
+
 test('a lease that was released is lost', async () => {
   let kept;
   await leases.run('released', {}, (lease) => {
