@@ -39,7 +39,7 @@ SKIP:
 	skip 'pgbouncer is not installed', 3 if !grep { -x "$_/pgbouncer" } split /:/, $ENV{PATH};
 	my $pooler = Lease::Pooler->start($node, transaction => 1, settings => 'server_lifetime = 0');
 	my $report = doctor_accepts_library('a new session for each transaction', '-p', $pooler->port, '-d', 'transaction');
-	like($report, qr/in effect: lease\.max_ttl = 1h/, 'doctor also sees the other settings through that pooler');
+	like($report, qr/in effect: .*lease\.max_ttl = 1h/, 'doctor also sees the other settings through that pooler');
 	$pooler->stop;
 }
 $session->must('CREATE ROLE app LOGIN; REVOKE SELECT ON pg_settings FROM PUBLIC');

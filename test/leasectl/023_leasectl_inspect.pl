@@ -294,8 +294,8 @@ my $standby = PostgreSQL::Test::Cluster->new('standby');
 $standby->init_from_backup($primary, 'copy', has_streaming => 1);
 $standby->start;
 $primary->wait_for_catchup($standby);
-doctor('warning', 'replication +1 standby\(s\), none of them synchronous: after a failover, two owners may hold the same lease; .*recovery_grace.*, or add a standby to synchronous_standby_names$',
-	'an asynchronous standby');
+my $asynchronous = 'replication +after a failover, the server grants no lease for (?:30s|00:00:30)$';
+doctor('ok', $asynchronous, 'an asynchronous standby');
 is((Lease::Ctl::run($primary, 'run', 'x', 'true'))[0], 0, 'a run on the primary');
 $primary->wait_for_catchup($standby, 'replay', $primary->lsn('insert'));
 is((Lease::Ctl::run($standby, 'run', 'x', 'true'))[0], 69, 'run on a standby: status 69');
@@ -306,7 +306,7 @@ is((Lease::Ctl::run($primary, 'run', '-d', "host=$both port=$ports target_sessio
 	'of two hosts the one that can write is taken');
 settings(synchronous_standby_names => 'consumer');
 $primary->poll_query_until('postgres', q{SELECT bool_or(sync_state = 'sync') FROM pg_stat_replication}) or die 'the consumer is not synchronous';
-doctor('warning', 'replication +1 standby\(s\), none of them synchronous', 'a synchronous logical consumer does not protect a failover');
+doctor('ok', $asynchronous, 'a synchronous logical consumer does not protect a failover');
 $consumer->kill_kill;
 settings(synchronous_standby_names => '*');
 $primary->poll_query_until('postgres', q{SELECT sync_state = 'sync' FROM pg_stat_replication});

@@ -2,6 +2,7 @@
 
 #include "leasectl/db/explain.hpp"
 #include "leasectl/doctor/examination.hpp"
+#include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 
 #include <sstream>
@@ -15,16 +16,19 @@ namespace {
 // because a pooler can run each transaction in another session.
 constexpr const char *and_library_is_loaded = " AND (SELECT true FROM @.lease_token('x', 'x'))";
 
-// Both return the name of each setting, its value, and whether it is on.
+// Both return the name of each setting, its value, and its seconds.
 std::string extension_settings(bool can_load_library) {
-    return std::string("SELECT name, current_setting(name), setting::float8 > 0 FROM pg_settings"
-                       " WHERE name IN ('lease.max_ttl', 'lease.recovery_grace')") +
+    return std::string("SELECT name, current_setting(name), setting::float8 FROM pg_settings"
+                       " WHERE name IN ('lease.failover_grace', 'lease.max_ttl',"
+                       " 'lease.recovery_grace')") +
            (can_load_library ? and_library_is_loaded : "") + " ORDER BY name";
 }
-constexpr const char *script_settings = R"(
-    SELECT name, value, value > '0'
-    FROM (VALUES ('max_ttl', lease_internal.max_ttl()),
-                 ('recovery_grace', lease_internal.recovery_grace())) AS s (name, value))";
+std::string script_settings(bool has_failover_grace) {
+    return std::string("SELECT name, value, extract(epoch FROM value) FROM (VALUES ") +
+           (has_failover_grace ? "('failover_grace', lease_internal.failover_grace()), " : "") +
+           "('max_ttl', lease_internal.max_ttl()),"
+           " ('recovery_grace', lease_internal.recovery_grace())) AS s (name, value)";
+}
 
 constexpr const char *script_version = R"(
     SELECT substring(obj_description(to_regnamespace('lease_internal'), 'pg_namespace'),
@@ -33,21 +37,8 @@ constexpr const char *script_version = R"(
 constexpr const char *refused_lines = R"(
     SELECT format('invalid line %s of %s: %s = %L', sourceline, sourcefile, name, setting)
     FROM pg_file_settings
-    WHERE lower(name) IN ('lease.max_ttl', 'lease.recovery_grace') AND error IS NOT NULL)";
-
-// Returns the numbers of all standbys and of synchronous ones, whether commits are set to wait for
-// a standby, and whether the role can see the states. Unlike a standby, a logical consumer is
-// connected to a database. If it is the only one that confirms commits, they do not wait for a
-// standby.
-constexpr const char *standbys_query = R"(
-    SELECT pg_catalog.count(*) FILTER (WHERE is_standby),
-           pg_catalog.count(*) FILTER (WHERE is_standby AND confirms),
-           COALESCE(pg_catalog.bool_or(is_standby) FILTER (WHERE confirms),
-                    pg_catalog.current_setting('synchronous_standby_names') OPERATOR(pg_catalog.<>) ''),
-           pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')
-    FROM (SELECT a.datid IS NULL AND (r.state OPERATOR(pg_catalog.=) 'backup') IS NOT TRUE AS is_standby,
-                 r.sync_state OPERATOR(pg_catalog.=) ANY ('{sync,quorum}') AS confirms
-          FROM pg_catalog.pg_stat_replication AS r, pg_catalog.pg_stat_get_activity(r.pid) AS a) AS client)";
+    WHERE lower(name) IN ('lease.failover_grace', 'lease.max_ttl', 'lease.recovery_grace')
+      AND error IS NOT NULL)";
 
 constexpr const char *invalid_parameter_value = "22023";
 
@@ -78,12 +69,18 @@ void Examination::settings() {
         if (!script_version_)
             return;
     }
-    for (const Row &row :
-         probe(script_version_ ? script_settings : extension_settings(first_call_.ok))) {
+    const std::string query =
+        script_version_ ? script_settings(major_and_minor(*script_version_) >= std::pair(1, 10))
+                        : extension_settings(first_call_.ok);
+    for (const Row &row : probe(query)) {
         settings_ += (settings_.empty() ? "; in effect: " : ", ") + *row[0] + " = " + *row[1];
-        if (row[0]->find("recovery_grace") != std::string::npos && row[2] == "t" &&
-            client_.session().has("lease_recovery_end"))
-            recovery_grace_ = *row[1];
+        if (!client_.session().has("lease_recovery_end")) // version 1.0 has no recovery period
+            continue;
+        const Grace grace = {*row[1], read_seconds(*row[2])};
+        if (row[0]->find("failover_grace") != std::string::npos)
+            failover_grace_ = grace;
+        else if (row[0]->find("recovery_grace") != std::string::npos)
+            recovery_grace_ = grace;
     }
     refused_settings(notices);
 }
@@ -179,48 +176,9 @@ void Examination::durability() {
         good = false;
     }
     if (good)
-        ok(check, recovery_grace_.empty() || !client_.session().is_extension()
+        ok(check, recovery_grace_.length == 0 || !client_.session().is_extension()
                       ? "acquisitions and renewals survive a crash"
-                      : "after a crash, the server grants no lease for " + recovery_grace_);
-}
-
-void Examination::replication() {
-    const char *check = "replication";
-    if (is_true("SELECT pg_catalog.pg_is_in_recovery()")) {
-        warn(check, "this server is a standby: it shows leases, but cannot grant or renew them; "
-                    "connect to the primary");
-        return;
-    }
-    const Row row = client_.query(standbys_query)[0];
-    const std::string remedy = client_.session().is_extension() ? "set lease.recovery_grace, or "
-                               : script_version_
-                                   ? "CALL lease_internal.configure('recovery_grace', '1 min'), or "
-                                   : "";
-    const bool waits_for_standby = row[2] == "t";
-    if (row[0] == "0" && !waits_for_standby)
-        ok(check, "no standby");
-    else if (!recovery_grace_.empty())
-        ok(check, "after a failover, the server grants no lease for " + recovery_grace_);
-    else if (!waits_for_standby)
-        warn(check, *row[0] +
-                        " standby(s), none of them synchronous: after a failover, two owners may "
-                        "hold the same lease; " +
-                        remedy + "add a standby to synchronous_standby_names");
-    else if (row[1] != "0")
-        ok(check, "a synchronous standby confirms acquisitions and renewals");
-    else if (row[3] == "t")
-        warn(check, "synchronous_standby_names is set, but no such standby is connected: "
-                    "acquisitions and renewals wait until one connects; start the standby, or "
-                    "correct the setting");
-    else
-        ok(check, "synchronous_standby_names is set (only pg_read_all_stats may see whether a "
-                  "standby is connected)");
-    // The hosted script's renewals always wait for the standby.
-    if (waits_for_standby && !recovery_grace_.empty() && client_.session().is_extension())
-        hint(check, "with lease.recovery_grace, renewals do not wait for the synchronous standby: "
-                    "if the old primary keeps running after a failover, two owners may hold the "
-                    "same lease; set lease.recovery_grace to 0 if only a synchronous standby can "
-                    "be promoted, or make sure that a failover stops the old primary first");
+                      : "after a crash, the server grants no lease for " + recovery_grace_.text);
 }
 
 void Examination::recovery() {

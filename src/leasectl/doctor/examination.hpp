@@ -14,6 +14,11 @@ public:
     const std::vector<Row> &findings() const { return findings_; }
 
 private:
+    struct Grace {
+        std::string text; // as the server shows it
+        Usec length = 0;
+    };
+
     void run_checks();
 
     // check_server.cpp
@@ -23,9 +28,14 @@ private:
     void library();
     void sql_fixes();
     void durability();
-    void replication();
     void recovery();
     void dead_waiters();
+
+    // check_replication.cpp
+    void replication();
+    void synchronous_standby(bool is_connected, bool sees_states);
+    void asynchronous_standby();
+    bool hides_timeline(bool has_standby, bool has_asynchronous);
 
     // check_privileges.cpp
     void web_roles();
@@ -73,12 +83,13 @@ private:
 
     Client &client_;
     Reader reader_;
-    Response first_call_;        // the result of the first call to a lease function
-    Value script_version_;       // the hosted script's version; NULL for 1.1
-    std::string sql_version_;    // the version of the extension or the hosted script
-    std::string settings_;       // the settings in effect, formatted for a message
-    std::string recovery_grace_; // empty if it is 0
-    bool has_runs_ = false;      // the role can see at least one run
+    Response first_call_;     // the result of the first call to a lease function
+    Value script_version_;    // the hosted script's version; NULL for 1.1
+    std::string sql_version_; // the version of the extension or the hosted script
+    std::string settings_;    // the settings in effect, formatted for a message
+    Grace recovery_grace_;
+    std::optional<Grace> failover_grace_; // missing before version 1.10
+    bool has_runs_ = false;               // the role can see at least one run
     std::vector<Row> findings_;
 };
 

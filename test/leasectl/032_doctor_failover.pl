@@ -1,0 +1,59 @@
+# leasectl doctor says whether a failover could give a lease two holders, and its remedies work.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Ctl;
+use Lease::Node;
+use Test::More;
+
+my $node = Lease::Node::with_both_forms('doctor', streaming => 1, fsync => 'on');
+
+# Returns the exit status, followed by the findings of the check "replication".
+sub findings
+{
+	my ($form) = @_;
+	my ($status, $out) = Lease::Ctl::run($node, 'doctor', '-d', $form);
+	return join "\n", $status, map { s/ +replication +/: /r } $out =~ /^(\w+ +replication .*)/mg;
+}
+
+sub apply
+{
+	my ($form, $remedy) = @_;
+	return $node->safe_psql($form, $remedy =~ s/^set /ALTER DATABASE $form SET /r);
+}
+
+$node->safe_psql($_, q{SELECT lease_try('long', 'me', '10 min'), lease_try('longer', 'me', '1 h')}) for qw(extension hosted);
+is(findings($_), "0\nok: no standby", "$_: without a standby, a long TTL is fine") for qw(extension hosted);
+
+my $standby = Lease::Node::standby_of($node, 'standby');
+my ($grant) = findings('hosted') =~ /^hint: .*needless recovery period.*: (GRANT pg_read_all_stats TO tenant)$/m;
+ok($grant, 'hosted: a hint names the GRANT');
+$node->safe_psql('hosted', $grant);
+
+my $risk = 'warning: after a failover to an asynchronous standby, two owners may hold';
+for my $form (qw(extension hosted))
+{
+	my ($remedy) = findings($form) =~ /\A1\n$risk "longer", because its TTL of 3600 s exceeds the recovery period of \S+ \(2 leases do\); shorten the TTL, or (.*)\z/;
+	ok($remedy, "$form: a TTL above the period is a warning");
+	apply($form, $remedy);
+	like(findings($form), qr/\A0\nok: after a failover, the server grants no lease for (?:1h|01:00:00)\z/, 'and its remedy works');
+
+	$node->safe_psql($form, q{SELECT lease_release_all('me'), lease_try('usual', 'me', '30 s')});
+	apply($form, $remedy =~ s/3600/0/r);
+	($remedy) = findings($form) =~ /\A1\n$risk the same lease; (.*failover_grace.*)\z/;
+	ok($remedy, "$form: so is a protection that is off");
+	apply($form, $remedy);
+	like(findings($form), qr/\A0\nok: [^\n]*\z/, 'and its remedy works');
+}
+
+$node->safe_psql('hosted', 'REVOKE EXECUTE ON FUNCTION pg_control_system FROM PUBLIC');
+like(findings('hosted'), qr/\A1\nwarning: this server is unprotected: it hides its timeline[^\n]*\z/, 'a hidden timeline is a warning');
+$standby->stop;
+$node->poll_query_until('postgres', 'SELECT count(*) = 0 FROM pg_stat_replication');
+like(findings('hosted'), qr/\A0\nok: no standby\nhint: this server is unprotected/, 'and a hint without a standby');
+
+Lease::Node::unhurt($node);
+$node->stop;
+done_testing();
