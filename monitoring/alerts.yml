@@ -76,12 +76,14 @@ groups:
           summary: "A transaction that changed a lease has been open for {{ $value | humanizeDuration }}"
           description: "No other owner can acquire the lease until the transaction ends. Find its session in the lease_waiters view, and terminate it if it hangs. A row without a pid is a prepared transaction."
 
+      # Every failover starts a recovery period, usually of 30 or 90 seconds, which needs no operator.
       - alert: LeaseRecovery
         expr: lease_recovery_seconds > 0
+        for: 5m
         labels: {severity: warning}
         annotations:
           summary: "After a crash or failover, no lease can be acquired for another {{ $value | humanizeDuration }}"
-          description: "Wait for this recovery period to pass, and then check that the jobs that were due have run. The setting lease.recovery_grace determines its length."
+          description: "Jobs are delayed until this recovery period ends. It has lasted for five minutes, so check for repeated failovers, and whether failover_grace or recovery_grace is too long."
 
       # With several exporters, the last condition finds a target that had lease metrics within a day and now has none.
       - alert: LeaseFiguresMissing

@@ -172,19 +172,21 @@ tests:
               summary: A transaction that changed a lease has been open for 1m 1s
               description: No other owner can acquire the lease until the transaction ends. Find its session in the lease_waiters view, and terminate it if it hangs. A row without a pid is a prepared transaction.
 
-  - name: the server has recovered
+  - name: a normal recovery period, and then a long one
     interval: 1m
     input_series:
-      - {series: 'lease_recovery_seconds', values: '90 30 0x9'}
+      - {series: 'lease_recovery_seconds', values: '90 30 0 390-60x6 0x9'}
     alert_rule_test:
-      - eval_time: 1m
+      - {eval_time: 0m, alertname: LeaseRecovery, exp_alerts: []}
+      - {eval_time: 1m, alertname: LeaseRecovery, exp_alerts: []}
+      - eval_time: 9m
         alertname: LeaseRecovery
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
               summary: After a crash or failover, no lease can be acquired for another 30s
-              description: Wait for this recovery period to pass, and then check that the jobs that were due have run. The setting lease.recovery_grace determines its length.
-      - {eval_time: 2m, alertname: LeaseRecovery, exp_alerts: []}
+              description: Jobs are delayed until this recovery period ends. It has lasted for five minutes, so check for repeated failovers, and whether failover_grace or recovery_grace is too long.
+      - {eval_time: 10m, alertname: LeaseRecovery, exp_alerts: []}
 
   - name: one of the exporter's queries fails
     interval: 1m
