@@ -1,3 +1,3 @@
 postgresql:
   parameters:
-    lease.recovery_grace: 90s
+    lease.failover_grace: 90s

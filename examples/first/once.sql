@@ -3,6 +3,9 @@
 CREATE EXTENSION IF NOT EXISTS lease;   -- remove this line if you use the hosted script
 CREATE TABLE IF NOT EXISTS report (made timestamptz);
 
+-- After a failover, wait until the server grants leases again.
+SELECT pg_sleep_until(lease_recovery_end()) \gset
+
 -- Take the lease for 30 s, unless today's report is done.
 SELECT gen_random_uuid() AS owner \gset
 SELECT lease_try_once_per('report', :'owner', '30 s', '1 day', 'Europe/Berlin', attempts => 3) AS token \gset

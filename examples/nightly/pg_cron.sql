@@ -1,9 +1,11 @@
 CREATE PROCEDURE nightly_report() LANGUAGE plpgsql AS $$
 DECLARE
     owner text := 'pg_cron:' || gen_random_uuid();
-    token bigint := lease_try_once_per('nightly-report', owner, '1 h', '1 day', 'Europe/Berlin', start => '3 h', attempts => 3);
+    token bigint;
     failure text;
 BEGIN
+    PERFORM pg_sleep_until(lease_recovery_end());   -- after a failover
+    token := lease_try_once_per('nightly-report', owner, '1 h', '1 day', 'Europe/Berlin', start => '3 h', attempts => 3);
     COMMIT;   -- so the start counts, whatever happens next
     IF token IS NULL THEN
         RETURN;

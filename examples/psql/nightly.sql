@@ -2,6 +2,8 @@
 \set ON_ERROR_STOP on
 \set host `hostname`
 SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
+-- After a failover, wait until the server grants leases again.
+SELECT pg_sleep_until(lease_recovery_end()) \gset
 SELECT lease_try_once_per('nightly-report', :'owner', '10 min', '1 day', 'Europe/Berlin', start => '3 h', attempts => 3) AS token \gset
 \if :{?token}
     BEGIN;

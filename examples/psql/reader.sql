@@ -5,6 +5,8 @@ SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
 SELECT array_agg('files-' || i) AS slots FROM generate_series(1, 50) AS i \gset
 -- An attached lease is released even if an error stops this script. The hosted script cannot attach.
 SELECT EXISTS (SELECT FROM pg_extension WHERE extname = 'lease') AS can_attach \gset
+-- After a failover, wait until the server grants leases again.
+SELECT pg_sleep_until(lease_recovery_end()) \gset
 SELECT CASE WHEN NOT EXISTS (SELECT FROM leases WHERE name = 'files-writer' AND state = 'held')
             THEN lease_try_any(:'slots', :'owner', '10 min') END AS slot \gset
 \if :{?slot}

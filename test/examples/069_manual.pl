@@ -78,7 +78,7 @@ for my $column (split /\n/, $node->safe_psql('postgres', q{SELECT attrelid::regc
 	ok(scalar($section =~ /^\|.*`\Q$name\E`/m), "$column is in the reference");
 }
 my %settings = map { $_ => 1 } text_of('src/entry/settings.cpp') =~ /"(lease\.\w+)"/g;
-is(scalar keys %settings, 4, 'four settings');
+is(scalar keys %settings, 5, 'five settings');
 for my $setting (sort keys %settings)
 {
 	ok(scalar($reference =~ /^\| `\Q$setting\E`/m), "$setting is in the reference");

@@ -1,6 +1,6 @@
 # A cluster of three machines with Patroni, etcd and an asynchronous standby on two of them. Jobs run under
 # `leasectl run` and note when they work. Meanwhile Patroni switches over, servers crash and machines fail.
-# No lease has two holders at the same time, and no token comes back.
+# With the default settings, no lease has two holders at the same time, and no token comes back.
 #   MINUTES=10    for so long
 use strict;
 use warnings;
@@ -130,11 +130,6 @@ start_machine($_) for @machines;
 my ($primary, $timeline) = settle(0);
 ask('CREATE EXTENSION lease');
 
-# The settings of the page, but with a shorter time, which passes between two faults.
-my ($settings) = examples('failover/patroni.yml');
-$settings =~ s/90s/15s/ or die 'the example has another time';
-patronictl('edit-config', '--apply', machine_file('node1', 'settings.yml', $settings), '--force');
-
 # A job ignores TERM. So it works until leasectl kills it, shortly before the lease expires.
 my $job = q{
 	use Time::HiRes qw(clock_gettime CLOCK_MONOTONIC sleep);
@@ -155,7 +150,6 @@ my $end = "$base/end";
 sub start_jobs
 {
 	my ($name, @command) = @_;
-	local $ENV{PGTARGETSESSIONATTRS} = 'read-write';
 	return IPC::Run::start(\@command, '>', "$base/$name", '2>', "$base/$name.errors");
 }
 my @jobs = map {
@@ -168,7 +162,7 @@ while (time < $until)
 {
 	for my $fault (sort keys %faults)
 	{
-		sleep rand 30;
+		sleep rand 60;    # Half of the faults come during the recovery period of the previous one.
 		$faults{$fault}->($primary);
 		($primary, $timeline) = settle($timeline);
 		$count{$fault}++;
@@ -183,4 +177,7 @@ my @violations = Lease::Judge::violations(@work);
 $count{jobs} = keys %{ { map { $_->{token} => 1 } @work } };
 diag(join ', ', map { "$count{$_} $_" } sort keys %count);
 is(scalar @violations, 0, 'no two jobs work under one lease, and no token comes back') or diag(join "\n", grep { defined } @violations[0 .. 9]);
+
+patronictl('edit-config', '--apply', machine_file('node1', 'settings.yml', examples('failover/patroni.yml')), '--force');
+ok(Lease::Ctl::wait_for(sub { ask(q{SELECT current_setting('lease.failover_grace') FROM lease_token('x', 'x')}) eq '90s' }), 'the setting of the manual takes effect');
 done_testing();
