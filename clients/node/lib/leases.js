@@ -11,6 +11,7 @@ const { Lease } = require('./lease.js');
 const { runCallback, enclosing } = require('./nesting.js');
 const { checkOptions, checkResult, checkSettings, checkCallback, namesOf } = require('./options.js');
 const { Components } = require('./components.js');
+const { RecoveryWarning, outlastRivals, recoveryRefusalOf } = require('./recovery.js');
 const { withEarlyRejection } = require('./rejection.js');
 const { Run, hasRunOptions } = require('./runs.js');
 const { isPool, sourceOf } = require('./source.js');
@@ -38,6 +39,7 @@ class Leases {
    * @type {Map<Tenure, {components: Components, removeListener?: () => void}>}
    */
   #tenures = new Map();
+  #recoveryWarning = new RecoveryWarning();
   #isClosed = false;
 
   /**
@@ -83,7 +85,12 @@ class Leases {
     this.#register(tenure, components, options.signal);
     try {
       try {
-        if (!components.hold(tenure, await components.acquisition.acquire(tenure, run))) return false;
+        const mayDelay = tenure.timeouts.wait === 0;
+        if (!components.hold(tenure, await components.acquisition.acquire(tenure, run, mayDelay))) {
+          this.#recoveryWarning.logOnce(tenure);
+          return false;
+        }
+        if (tenure.wasDelayed) await outlastRivals(tenure);
         if (run && !(await run.start())) return false;
         tenure.deliver();
         const lease = new Lease(tenure, run, release);
@@ -138,8 +145,12 @@ class Leases {
     this.#register(tenure, components, options.signal);
     try {
       if (!components.hold(tenure, await components.acquisition.acquire(tenure))) {
-        if (!isRequired) return await release().then(() => null);
-        throw new NotAcquired(`not available: ${tenure.title} (query the view leases to see if it is held)`);
+        if (isRequired)
+          throw new NotAcquired(
+            recoveryRefusalOf(tenure) ?? `not available: ${tenure.title} (query the view leases to see if it is held)`,
+          );
+        this.#recoveryWarning.logOnce(tenure);
+        return await release().then(() => null);
       }
     } catch (error) {
       await release();

@@ -15,6 +15,28 @@ const { isNew, isOwnClient } = require('./driver.js');
  * @property {() => boolean} hasNewUser Returns whether the user has changed since the last call.
  */
 
+const ONE_HOST = 'pg accepts no list of hosts: use one DNS name or proxy that leads to the primary';
+
+/**
+ * Adds the remedy to the error of a host name that is really a list.
+ *
+ * @param {any} error The reason why connecting failed.
+ */
+function explainHostList(error) {
+  if (!error?.hostname?.includes(',')) return error;
+  return Object.assign(new Error(`${error.message} (${ONE_HOST})`, { cause: error }), { code: error.code });
+}
+
+/** @param {string | undefined} url */
+function checkConnectionString(url) {
+  try {
+    new pg.Client(url);
+  } catch (error) {
+    const hasHostList = /^[^/]*\/\/([^/?]*@)?[^/?@]*,[^/?@]*([/?]|$)/.test(url ?? '');
+    throw hasHostList ? Object.assign(new TypeError(ONE_HOST), { code: 'ERR_INVALID_URL' }) : error;
+  }
+}
+
 /** @param {any} value */
 const isPool = (value) => typeof value?.connect === 'function' && typeof value.totalCount === 'number';
 
@@ -24,7 +46,7 @@ const isPool = (value) => typeof value?.connect === 'function' && typeof value.t
  * @returns {Source}
  */
 function fromSettings(given, pool) {
-  new pg.Client(given.connectionString); // This throws if the connection string is invalid.
+  checkConnectionString(given.connectionString);
   const OwnClient = /** @type {typeof pg.Client} */ (pool?.options.Client ?? pg.Client);
   let { user, connectionString } = given;
   return {
@@ -83,5 +105,6 @@ function sourceOf(database) {
   return fromSettings({ ...database, password: database.password });
 }
 
+exports.explainHostList = explainHostList;
 exports.isPool = isPool;
 exports.sourceOf = sourceOf;

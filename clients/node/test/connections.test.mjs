@@ -1,6 +1,7 @@
 // Where the connections come from, and how many there are.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import dns from 'node:dns';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { Socket, connect, createServer } from 'node:net';
@@ -229,6 +230,17 @@ test('no error shows the password of a URL', async () => {
     const run = async () => new Leases(`postgresql+other://secret:hunter2@${rest}`).run('url', fail);
     await assert.rejects(run, (error) => !inspect(error).includes('hunter2'));
   }
+});
+
+test('the error for a list of hosts says what to use instead', async (t) => {
+  const message = /pg accepts no list of hosts: use one DNS name or proxy/;
+  t.mock.method(dns, 'lookup', (hostname, options, done) => {
+    setImmediate(done, Object.assign(new Error(`getaddrinfo ENOTFOUND ${hostname}`), { code: 'ENOTFOUND', hostname }));
+  });
+  for (const source of [{ host: 'a,b' }, 'postgres://a,b/jobs', () => new pg.Client({ host: 'a,b' })])
+    await assert.rejects(open(t, source)[0].run('hosts', fail), { code: 'ENOTFOUND', message });
+  assert.throws(() => new Leases('postgres://app:secret@a:5432,b:5432/jobs'), { name: 'TypeError', message });
+  assert.throws(() => new Leases('postgres://app:one,two@a:port/jobs'), /Invalid URL/);
 });
 
 test('pgbouncer survives a wait that is aborted while the server is silent', async (t) => {
