@@ -18,7 +18,8 @@ my $ttl = '6s';
 sub fail_over
 {
 	my ($name, %settings) = @_;
-	my $primary = Lease::Node::make($name, streaming => 1, %settings);
+	my $primary = Lease::Node::make($name, streaming => 1, 'lease.failover_grace' => 0, %settings);
+	$primary->safe_psql('postgres', q{CALL lease_internal.configure('failover_grace', '0')}) if $ENV{HOSTED};
 	my $standby = Lease::Node::standby_of($primary, "${name}_standby", synchronous => 1);
 	my $ticks = $primary->basedir . '/ticks';
 	my $holder = Lease::Ctl::start($primary, qw(run job --ttl), $ttl, '--', Lease::Ctl::ticker($ticks));

@@ -78,6 +78,8 @@ $refused->signal('TERM');
 is($refused->status, 143, 'the command was not ended before');
 
 # A standby is promoted. Until then it is the only server, and cannot wait for a lease.
+$primary->append_conf('postgresql.conf', "lease.failover_grace = '1 s'");
+$primary->safe_psql('postgres', q{CALL lease_internal.configure('failover_grace', '1 s')}) if $ENV{HOSTED};
 $primary->backup('copy');
 my $standby = PostgreSQL::Test::Cluster->new('standby');
 $standby->init_from_backup($primary, 'copy', has_streaming => 1);
@@ -94,6 +96,7 @@ $primary->wait_for_catchup($standby);
 $primary->stop('immediate');
 ok(Lease::Ctl::wait_for(sub { logged($standby, 'cannot execute lease_watch') >= 3 }), 'watch asks the standby again and again');
 $standby->promote;
+Lease::Node::await_grants($standby);
 $standby->safe_psql('postgres', q{SELECT lease_break('job'); SELECT lease_try('job', 'third', '5 min')});
 for my $name (sort keys %looking)
 {

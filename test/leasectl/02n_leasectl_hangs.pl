@@ -21,9 +21,9 @@ my $recorded = 'lease_run_check#2 lease_run_start_per lease_run_finish lease_rel
 
 # Each row has the options, the requests at which leasectl may give up, and those after which the job must run.
 my @complete_runs = (
-	[ '',                          'connect query',                 'lease_token lease_release' ],
+	[ '',                          'connect query',                 'lease_try lease_release' ],
 	[ '--also',                    'connect query',                 'lease_try_all lease_release' ],
-	[ '--once k',                  'connect query lease_run_check', "lease_token $recorded" ],
+	[ '--once k',                  'connect query lease_run_check', "lease_try $recorded" ],
 	[ '--once k --also',           'connect query lease_run_check', "lease_try_all $recorded" ],
 	[ '--wait 15',                 '', 'connect query lease_acquire lease_release' ],
 	[ '--wait 15 --also',          '', 'connect query lease_acquire_all lease_release' ],
@@ -39,7 +39,7 @@ my @special_runs = (
 	[ '',         '', 'lease_renew', is_late => 1, script => 'sleep 11' ],
 	[ '--once k', '', 'lease_renew', is_late => 1, script => 'sleep 11' ],
 	[ '--once k', '', 'lease_renew', is_late => 1, script => 'sleep 11; exit 3', %fails ],
-	[ '--once k --note n', 'lease_set_note lease_token lease_set_note#2', '' ],
+	[ '--once k --note n', 'lease_set_note lease_try lease_set_note#2', '' ],
 	[ '--once k --keep 1h', 'lease_renew', 'lease_release' ],
 	[ '--once k --owner me', '', $recorded ],
 	[ '--once-per 1d --zone UTC', '', 'lease_run_start_per' ],

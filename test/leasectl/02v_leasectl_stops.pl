@@ -60,7 +60,7 @@ sub start_until
 my $used_up = qr/^leasectl: the command was not started, but an attempt .* may be used up.*\n.*: leasectl forget "job\d+" "k"$/m;
 
 for my $case (
-	[ '', 'lease_token', qw(TERM TERM) ],
+	[ '', 'lease_try', qw(TERM TERM) ],
 	[ '--also', 'lease_try_all', qw(INT TERM) ],
 	[ '--wait 1min', 'lease_acquire', qw(HUP TERM) ],
 	[ '--wait 1min --also', 'lease_acquire_all', qw(QUIT QUIT) ],
@@ -84,7 +84,7 @@ for my $case (
 }
 
 subtest 'no response comes within the cancel timeout' => sub {
-	my @attempts = map { [ start_until(@$_) ] } [ '', 'lease_token' ], [ '--wait 1min', 'lease_acquire' ], [ '--owner me', 'lease_acquire' ];
+	my @attempts = map { [ start_until(@$_) ] } [ '', 'lease_try' ], [ '--wait 1min', 'lease_acquire' ], [ '--owner me', 'lease_acquire' ];
 	my ($check) = start_until('--once k', 'lease_run_check');
 	my ($start, $started) = start_until('--once k', 'lease_run_start_per');
 	$_->signal('TERM') for $check, $start, map { $_->[0] } @attempts;
@@ -101,7 +101,7 @@ subtest 'no response comes within the cancel timeout' => sub {
 };
 
 subtest 'further signals do not prolong the cancellation' => sub {
-	my ($run) = start_until('', 'lease_token');
+	my ($run) = start_until('', 'lease_try');
 	$relays[-1]->order('fault hang response lease_break');
 	my $break = Lease::Ctl::start($node, qw(break job1), { PGHOST => '127.0.0.1', PGPORT => $relays[-1]{port} });
 	Lease::Ctl::wait_for(sub { $relays[-1]->order('requests') =~ /lease_break/ }) or die $break->err;

@@ -6,6 +6,7 @@
 #include "leasectl/text/log.hpp"
 
 #include <atomic>
+#include <map>
 #include <mutex>
 #include <utility>
 
@@ -27,9 +28,7 @@ struct Keywords {
     }
 };
 
-ConnectResult connect(const ConnectionOptions &options) {
-    // During the attempt, libpq prints the server's notices to `stderr`, like its own warnings.
-    const StderrCapture capture;
+Keywords keywords_of(const ConnectionOptions &options) {
     Keywords keywords;
     // If a keyword occurs twice, the last one counts. So a connection string in dbname overrides
     // these values, but not the encoding after it. These timeouts detect a lost peer within a
@@ -45,9 +44,44 @@ ConnectResult connect(const ConnectionOptions &options) {
     keywords.add("dbname", options.dbname);
     keywords.add("fallback_application_name", "leasectl");
     keywords.add("client_encoding", "UTF8");
+    return keywords;
+}
+
+// Calls one of libpq's functions that connect, with one more keyword unless `name` is null.
+PGconn *open_with(decltype(&PQconnectdbParams) open, const ConnectionOptions &options,
+                  const char *name = nullptr, const char *value = nullptr) {
+    Keywords keywords = keywords_of(options);
+    keywords.add(name, value);
     keywords.add(nullptr, nullptr);
-    PGconn *connection = PQconnectdbParams(keywords.names.data(), keywords.values.data(), 1);
+    return open(keywords.names.data(), keywords.values.data(), 1);
+}
+
+ConnectResult connect(const ConnectionOptions &options) {
+    // During the attempt, libpq prints the server's notices to `stderr`, like its own warnings.
+    const StderrCapture capture;
+    PGconn *connection = open_with(PQconnectdbParams, options);
+    if (PQstatus(connection) != CONNECTION_OK && options.seeks_primary && options.only_reads) {
+        PQfinish(connection);
+        connection = open_with(PQconnectdbParams, options, "target_session_attrs", "any");
+    }
     return {connection, one_line(capture.text().c_str())};
+}
+
+// Returns true if libpq would connect to whichever of several hosts responds first. It shows the
+// merged options, variables and service file only for a connection, which an invalid sslmode ends
+// before any host is contacted.
+bool takes_any_host(ConnectionOptions options) {
+    options.password = "unused"; // keeps libpq from reading the password file, and warning about it
+    PGconn *connection = open_with(PQconnectStartParams, options, "sslmode", "invalid");
+    PQconninfoOption *settings = PQconninfo(connection);
+    std::map<std::string, std::string> values;
+    for (const PQconninfoOption *each = settings; each && each->keyword; each++)
+        if (each->val != nullptr)
+            values[each->keyword] = each->val;
+    PQconninfoFree(settings);
+    PQfinish(connection);
+    return values["target_session_attrs"] == "any" &&
+           (values["host"] + values["hostaddr"]).find(',') != std::string::npos;
 }
 
 void send_cancel(PGcancel *handle) {
@@ -83,6 +117,10 @@ ConnectionOptions connection_options(const CommandLine &line) {
     options.never_ask = line.has("no-password");
     options.ask_first = line.has("password");
     check_address(options);
+    // A variable has the lowest precedence, so even an "any" that the user has chosen stays.
+    options.seeks_primary = takes_any_host(options);
+    if (options.seeks_primary)
+        default_variable("PGTARGETSESSIONATTRS", "read-write");
     return options;
 }
 

@@ -18,13 +18,15 @@ struct ConnectionOptions {
     std::optional<std::string> user;
     std::optional<std::string> dbname; // or a connection string
     std::optional<std::string> password;
-    bool never_ask = false; // -w
-    bool ask_first = false; // -W
-    bool verbose = false;   // also prints messages that matter only for troubleshooting
-    bool quiet = false;     // prints no warnings or notices from the server
+    bool never_ask = false;     // -w
+    bool ask_first = false;     // -W
+    bool verbose = false;       // also prints messages that matter only for troubleshooting
+    bool quiet = false;         // prints no warnings or notices from the server
+    bool seeks_primary = false; // there are several hosts, of which leasectl prefers the primary
+    bool only_reads = false;    // a standby will do if no primary is found
 };
 
-// Reads -h -p -U -d -w -W. Throws Failure.
+// Reads -h -p -U -d -w -W. Call it once, at startup. Throws Failure.
 ConnectionOptions connection_options(const CommandLine &line);
 
 // Sets the connect timeout for each host, unless the user has set PGCONNECT_TIMEOUT. Call it once,

@@ -20,16 +20,17 @@ public:
     const Tenure &tenure() const { return tenure_; }
 
 private:
+    Response query(const Statement &statement, const char *prefix = "");
     void check_option(const char *option, const char *sql, const std::string &value);
     void wait_until_due();
     KeyState check_key();
-    bool acquire_leases();
+    std::optional<Response> acquire_leases();
     void handle_doubt(const Response &failure);
     void settle_shared_tenure();
     std::optional<Response> resume_tenure();
     Response request_grant();
     Response request_note();
-    void wait_for_recovery();
+    void handle_refusal(const Response &refusal);
     bool start_run();
     bool request_start();
     bool confirm_tenure();
@@ -45,6 +46,8 @@ private:
     Tenure tenure_;
     bool may_be_held_ = false;      // also true while an attempt is in doubt
     bool may_have_started_ = false; // the server has recorded a start, or its response was lost
+    bool was_refused_ = false;      // a call of a procedure has been refused
+    bool was_delayed_ = false;      // the run has slept through a recovery period
     Usec start_by_ = never;         // when the window of --within closes
 };
 

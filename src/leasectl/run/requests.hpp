@@ -44,8 +44,8 @@ public:
     // Unrelated leases can cause that failure, so the caller retries even after the wait has ended.
     bool back_off(const Response &response);
 
-    // Sleeps without a connection.
     void pause_until(Usec end);
+    void disconnect_until(Usec end); // pauses without a connection, and opens a new one
 
     bool is_signaled(); // also reads the signals that have just arrived
     bool has_given_up() const { return boot_now() >= give_up_at_; } // the cancel timeout has passed

@@ -1,0 +1,132 @@
+# leasectl after a promotion: a job that is due in the recovery period is delayed and runs once, and a list of hosts
+# leads to the new primary.
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../harness/lib";
+
+use Lease::Ctl;
+use Lease::Node;
+use Lease::Relay;
+use PostgreSQL::Test::Utils;
+use Test::More;
+
+my $grace = '8 s';
+my $first = Lease::Node::make('first', streaming => 1, max_connections => 50, 'lease.failover_grace' => $grace);
+$first->safe_psql('postgres', "CALL lease_internal.configure('failover_grace', '$grace')") if $ENV{HOSTED};
+$first->safe_psql('postgres', 'CREATE ROLE reader LOGIN; ALTER ROLE reader SET default_transaction_read_only = on');
+my $next = Lease::Node::standby_of($first, 'next');
+my $dir = $first->basedir;
+my %both = (PGHOST => join(',', map { $_->host } $first, $next), PGPORT => join(',', map { $_->port } $first, $next));
+my $hosts = "host=$both{PGHOST} port=$both{PGPORT}";
+
+# Returns status, output and messages in one text. Unless the arguments say otherwise, it connects to the first server.
+sub leasectl { my (@args) = @_; return join '|', Lease::Ctl::run($first, @args) }
+
+subtest 'a switchover' => sub {
+	my $job = Lease::Ctl::start($first, qw(run job --ttl 20s --once k), Lease::Ctl::until_file("$dir/end"), \%both);
+	$job->prints(qr/^on$/) or die $job->err;
+	$first->stop;
+	$first->enable_streaming($next);
+	$first->start;
+	like(leasectl('ls', \%both), qr/^0\|.*^job +held/ms, 'without a primary, ls reads a standby');
+	like(leasectl(qw(run other true), \%both), qr/^69\|\|.*read-only/, 'and run fails');
+	$next->promote;
+	my $promoted = $next->safe_psql('postgres', 'SELECT now()');
+	Lease::Ctl::wait_for(sub { $job->ends(0) || $next->safe_psql('postgres', "SELECT renewed_at > '$promoted' FROM leases") eq 't' });
+	append_to_file("$dir/end", '');
+	is($job->status, 0, 'a running job survives') or diag($job->err);
+	is($next->safe_psql('postgres', 'SELECT state FROM lease_runs'), 'succeeded', 'and is recorded on the new primary');
+	Lease::Node::await_grants($next);
+};
+
+subtest 'the first of two hosts is a standby' => sub {
+	append_to_file("$dir/services", "[both]\n" . $hosts =~ tr/ /\n/r . "\n[any]\n" . $hosts =~ tr/ /\n/r . "\ntarget_session_attrs=any\n");
+	local $ENV{PGSERVICEFILE} = "$dir/services";
+	my $url = 'postgresql://' . join(',', map { $_->host =~ s{/}{%2F}gr . ':' . $_->port } $first, $next) . '/postgres';
+	my @tell = (qw(-- sh -c), 'echo "${PGTARGETSESSIONATTRS-unset}"');
+	my %lists = (
+		variables => [ \%both ],
+		options => [ '-h', $both{PGHOST}, '-p', $both{PGPORT} ],
+		string => [ '-d', $hosts ],
+		URL => [ '-d', $url ],
+		service => [qw(-d service=both)],
+		PGSERVICE => [ { PGSERVICE => 'both' } ]);
+	my $run = sub { my (@options) = @_; return leasectl(qw(run new), grep({ !ref } @options), @tell, grep { ref } @options) };
+	is($run->(@{ $lists{$_} }), "0|unset\n|", "$_: run finds the primary, and its command inherits nothing") for sort keys %lists;
+
+	my %choices = (variable => [ +{ %both, PGTARGETSESSIONATTRS => 'any' } ], string => [ '-d', "$hosts target_session_attrs=any" ], service => [qw(-d service=any)]);
+	like($run->(@{ $choices{$_} }), qr/^69\|\|.*cannot execute .* in a read-only transaction/, "$_: the user's choice stays") for sort keys %choices;
+	like($run->(), qr/^69\|\|.*cannot execute .* in a read-only transaction/, 'a single standby gives its usual error');
+
+	$next->safe_psql('postgres', q{SELECT lease_try(n, 'me', '1 h') FROM unnest('{a,b,c,d}'::text[]) AS n; SELECT lease_release('d', 'me', '1 h')});
+	my $waiter = Lease::Ctl::start($next, qw(run a --wait forever true));
+	ok(Lease::Ctl::wait_for(sub { leasectl('waiters', \%both) =~ /^a +acquire/m }), "waiters lists the primary's sessions");
+	my $watch = Lease::Ctl::start($first, qw(watch a --exec), $tell[-1], \%both);
+	ok($watch->prints(qr/ held .*\nunset\n/), 'watch finds the primary, and its command inherits nothing');
+	$_->signal('TERM') for $watch, $waiter;
+	$_->status for $watch, $waiter;
+	like(leasectl(split(' '), \%both), qr/^0\|/, "$_ finds the primary")
+	  for 'break a', 'hand-over b me --to you', 'release-all me', 'reopen d', 'forget job', 'purge --older-than 1d';
+
+	like(leasectl($_), qr/^0\|NAME/, "$_ works on a single standby") for qw(ls runs waiters);
+	like(leasectl('doctor'), qr/^[01]\|.*^ok +extension/ms, 'so does doctor');
+	like(leasectl(qw(ls -U reader), \%both), qr/^0\|NAME/, 'ls works for a role that may not write');
+};
+
+subtest 'a failover' => sub {
+	# The new primary never sees the release of this lease, which expires in the period.
+	$next->safe_psql('postgres', "SELECT lease_try('stale', 'old', '$grace')");
+	$next->wait_for_catchup($first, 'replay', $next->lsn('insert'));
+	$next->stop('immediate');
+	my $relay = Lease::Relay->new($first);
+	$relay->order('fault hang response lease_acquire');
+	$first->promote;
+
+	my %options = (plain => '', stale => '', several => '--also also', shared => '--owner me', recorded => '--once k', noted => '--note n');
+	my $start = sub { my ($name, @rest) = @_; return Lease::Ctl::start($first, 'run', $name, split(' ', $options{$name} // ''), @rest) };
+	my %machines;
+	for my $name (sort keys %options)
+	{
+		$machines{$name} = [ map { $start->($name, qw(-- echo ran), { PGAPPNAME => 'delayed' }) } 1 .. 3 ];
+	}
+	my ($sleeper, $winner) = map { $start->($_, qw(--once k echo ran)) } qw(sleeper winner);
+	Lease::Ctl::wait_for(sub { $_->err }) or die 'a job is not delayed' for $sleeper, map { @$_ } values %machines;
+	is($first->safe_psql('postgres', q{SELECT count(*) FROM lease_waiters WHERE kind = 'acquire'}), 0, 'a delayed job is not in the queue');
+	ok(Lease::Ctl::wait_for(sub { !$first->safe_psql('postgres', q{SELECT pid FROM pg_stat_activity WHERE application_name = 'delayed'}) }, 2),
+		'and has no connection');
+	$sleeper->signal('TERM');
+	is($sleeper->status(2), 143, 'TERM ends the delay');
+	my $reason = qr/the server grants no leases for another \d+ s, because it is recovering from a failover or crash/;
+	like(leasectl(qw(run limited --wait 100ms echo ran)), qr/\A75\|\|leasectl: lease "limited" was not acquired: $reason\n\z/, '--wait keeps its limit');
+
+	# The relay holds back the refusal of this run until the period has ended.
+	$first->poll_query_until('postgres', q{SELECT (lease_recovery_end() > now() + '3 s') IS NOT TRUE}) or die 'the period does not end';
+	my $late = $start->(qw(late --owner me echo ran), { PGHOST => '127.0.0.1', PGPORT => $relay->{port} });
+	$first->poll_query_until('postgres', q{SELECT state = 'held' FROM leases WHERE name = 'winner'}) or die $winner->err;
+	$winner->signal('TERM');
+	$relay->order('thaw');
+	is($winner->status . $winner->out, 143, "TERM ends the winner's pause");
+	is($first->safe_psql('postgres', q{SELECT l.state, r.state FROM leases AS l LEFT JOIN lease_runs AS r USING (name) WHERE name = 'winner'}),
+		'free|', 'which releases the lease, and uses no attempt');
+
+	for my $name (sort keys %machines)
+	{
+		my @runs = @{ $machines{$name} };
+		like(join(' ', sort map { $_->status } @runs), $name eq 'recorded' ? qr/^0 (?:0|75) (?:0|75)$/ : qr/^0 75 75$/, "$name: one machine wins");
+		is(join('', map { $_->out } @runs), "ran\n", "$name: the job runs once");
+		like($_->err, qr/\Aleasectl: lease "$name" is delayed: $reason\n\z/, "$name: each machine gives the reason once") for @runs;
+	}
+	is($late->status . $late->out, "0ran\n", 'with --owner, a job runs although the period ends right after its refusal');
+	$relay->stop;
+};
+
+$first->safe_psql('postgres', q{SELECT lease_try('busy', 'other', '1 h')});
+my $counter = Lease::Relay->new($first);
+is(leasectl(qw(run busy true), { PGHOST => '127.0.0.1', PGPORT => $counter->{port} }) . $counter->order('requests'),
+	'75||connect query lease_try ', 'a skipped job needs no request after its attempt');
+$counter->stop;
+
+Lease::Node::unhurt($first);
+$first->stop;
+done_testing();
