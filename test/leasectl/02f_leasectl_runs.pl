@@ -189,13 +189,13 @@ for my $version ('1.0', '1.1')
 }
 
 subtest 'a key that looks like a period' => sub {
-	my $warning = 'leasectl: warning: lease "mistaken": the key "1d" looks like a period, but --once runs the job only once for each key; '
-	  . "to run it in every period, use --once-per\n";
-	my $run = sub { my ($key) = @_; return leasectl(qw(run mistaken --once), $key, @tell) };
-	is($run->('1d'), "0|1d/1\n|$warning", 'works, with a warning');
-	is($run->('1d'), "0||$warning", 'which a skipped run repeats');
-	like($run->($_), qr/looks like a period/, "$_ causes the warning") for '15min', '1 hour', 'Daily', '@weekly', '1h30m', '1.5 days', '365d';
-	is($run->($_), "0|$_/1\n|", "$_ does not") for qw(42 2025-01-31 03:00 1234d 12D345D v1d daily-42);
+	my $warning = qr/leasectl: warning: key "1d" of lease "mistaken" looks like a period, [^\n]*--once-per[^\n]*\n/;
+	my $winner = holder(qw(mistaken --once 1d), Lease::Ctl::until_file("$dir/end"));
+	my $loser = waiter(qw(mistaken --once 1d));
+	append_to_file("$dir/end", '');
+	like($winner->status . $winner->err, qr/\A0$warning\z/, "works, with the server's warning");
+	like($loser->status . $loser->out . $loser->err, qr/\A0$warning\z/, 'a run that checks the key several times prints it once');
+	like(leasectl(qw(run mistaken --once 1d), @tell), qr/\A0\|\|$warning\z/, 'a skipped run repeats it');
 };
 
 Lease::Node::unhurt($node);

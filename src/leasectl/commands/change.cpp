@@ -6,6 +6,7 @@
 #include "leasectl/os/environment.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
+#include "leasectl/text/mistakes.hpp"
 #include "leasectl/text/output.hpp"
 
 #include <cstdlib>
@@ -60,10 +61,12 @@ bool is_unknown_name(Client &client, const std::string &name) {
     }
 }
 
-int report(Client &client, const Change &change, const Response &response) {
+int report(Client &client, const CommandLine &line, const Change &change,
+           const Response &response) {
     if (!response.ok)
         throw RequestError(response);
     if (response.rows.empty()) {
+        refuse_line_breaks(line);
         print(change.nothing + "\n");
         if (change.lease && is_unknown_name(client, *change.lease))
             say("no lease is named " + quoted(*change.lease) +
@@ -82,8 +85,9 @@ int make_change(const CommandLine &line, const Change &change) {
     // The function waits for transactions that have passed the fence. If the user interrupts the
     // wait, the server must not end the tenure later.
     client.cancel_by_signals();
-    return client.with_grant_hints(
-        change.objects, [&] { return report(client, change, send_change(client, line, change)); });
+    return client.with_grant_hints(change.objects, [&] {
+        return report(client, line, change, send_change(client, line, change));
+    });
 }
 
 // Returns the query for a function that takes the name $1, and returns true after a change.
@@ -113,6 +117,7 @@ int reopen_lease(const CommandLine &line) {
 
 int hand_over_lease(const CommandLine &line) {
     const std::vector<std::string> &words = line.operands;
+    refuse_line_break("--to", line.text("to").value_or(""));
     return make_change(line, {"lease_hand_over",
                               name_if("lease_hand_over($1, $2, $3)"),
                               {words[0], words[1], line.text("to")},

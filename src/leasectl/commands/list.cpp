@@ -4,6 +4,7 @@
 #include "leasectl/db/reader.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
+#include "leasectl/text/mistakes.hpp"
 #include "leasectl/text/table.hpp"
 
 namespace leasectl {
@@ -146,16 +147,21 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
     Client client(connection);
     client.connect();
     Reader reader(client);
+    const auto read_rows = [&](Usec deadline) {
+        std::vector<Row> rows = reader.query({sql, name}, deadline);
+        if (rows.empty())
+            refuse_line_breaks(line);
+        return rows;
+    };
     return client.with_grant_hints(view.objects, [&] {
         if (period) {
             Poller poller;
             client.repeat([&] {
-                show(view, reader.query({sql, name}, boot_now() + list_timeout), line.has("json"),
-                     true);
+                show(view, read_rows(boot_now() + list_timeout), line.has("json"), true);
                 poller.wait({}, boot_now() + std::max(*period, 100 * millisecond));
             });
         }
-        const std::vector<Row> rows = reader.query({sql, name});
+        const std::vector<Row> rows = read_rows(never);
         show(view, rows, line.has("json"), false);
         if (limit > 0 && !line.has("limit") && rows.size() == static_cast<std::size_t>(limit))
             say("showing only the newest " + std::to_string(limit) + " runs; --limit 0 lists all");

@@ -5,7 +5,6 @@
 #include "leasectl/run/acquire.hpp"
 #include "leasectl/run/bad_command.hpp"
 #include "leasectl/run/supervision.hpp"
-#include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 
 namespace leasectl {
@@ -17,13 +16,6 @@ void log_grant(const Tenure &tenure, const Attempt &attempt) {
     for (const std::string &token : tenure.tokens)
         line += " " + token;
     say(attempt.has_started() ? line + ", " + attempt.label() : line);
-}
-
-void warn_if_key_is_period(const RunOptions &options) {
-    if (options.once && options.once->key && looks_like_period(*options.once->key))
-        say("warning: lease " + quoted(options.name) + ": the key " + quoted(*options.once->key) +
-            " looks like a period, but --once runs the job only once for each key; "
-            "to run it in every period, use --once-per");
 }
 
 // Returns the functions and views that the run uses, also through other functions.
@@ -47,7 +39,6 @@ std::string objects_for(const RunOptions &options) {
 
 int run_command(const CommandLine &line) {
     RunOptions options = read_run_options(line);
-    warn_if_key_is_period(options);
     // A machine that lacks the program must not use up an attempt.
     if (const int error = options.once ? predict_exec_error(options.command.front()) : 0) {
         explain_exec_error(options, error);

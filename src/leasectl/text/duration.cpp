@@ -6,7 +6,6 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
-#include <regex>
 
 namespace leasectl {
 
@@ -147,17 +146,6 @@ std::optional<std::string> parse_period(const std::string &text) {
     const Usec time = microseconds_of(*span);
     return std::to_string(std::lround(span->months)) + " months " + std::to_string(time / day) +
            " days " + interval_literal(time % day);
-}
-
-bool looks_like_period(const std::string &key) {
-    const std::regex period("@?(hourly|daily|nightly|weekly|monthly|quarterly|yearly|annually)|"
-                            "([0-9]{1,5}(\\.[0-9]+)? ?(s|secs?|seconds?|m|mins?|minutes?|h|hrs?|"
-                            "hours?|d|days?|w|weeks?|mons?|months?|y|years?) ?){1,3}",
-                            std::regex::icase);
-    const std::regex commit_hash("[0-9a-f]{5,}", std::regex::icase);
-    constexpr std::size_t max_key_size = 255; // std::regex can overflow the stack on a long string
-    return key.size() <= max_key_size && std::regex_match(key, period) &&
-           !std::regex_match(key, commit_hash);
 }
 
 Usec read_seconds(const std::string &number) {

@@ -14,10 +14,6 @@ std::optional<Usec> parse_duration(const std::string &text);
 // Also reads months and years, whose length varies. Returns an interval literal.
 std::optional<std::string> parse_period(const std::string &text);
 
-// Returns true if a key is plainly a period, such as 1d or daily, and cannot be a commit hash. The
-// client libraries use the same rule.
-bool looks_like_period(const std::string &key);
-
 // Reads a number of seconds that the server has sent. Caps it at 100,000 years.
 Usec read_seconds(const std::string &number);
 
