@@ -13,14 +13,20 @@ LANGUAGE sql AS $$
     SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) || (pg_control_system()).system_identifier::text
 $$;
 
--- Returns false on a server that hides its timeline, as Aurora does, and on a standby. leasectl doctor calls it too.
-CREATE OR REPLACE FUNCTION lease_internal.sees_timeline() RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+-- Returns the name of the row for failover_grace, or NULL on a server that hides its timeline, as Aurora does.
+CREATE OR REPLACE FUNCTION lease_internal.timeline_of_database() RETURNS text
+LANGUAGE plpgsql AS $$
 BEGIN
-    RETURN current_timeline() IS NOT NULL;
+    RETURN concat(current_timeline(), '/', current_database());
 EXCEPTION WHEN OTHERS THEN
-    RETURN false;
+    RETURN NULL;
 END $$;
+
+-- Tells leasectl doctor whether the owner can see the timeline.
+CREATE OR REPLACE FUNCTION lease_internal.sees_timeline() RETURNS boolean
+LANGUAGE sql SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+    SELECT timeline_of_database() IS NOT NULL
+$$;
 
 -- Returns true if this installation was in use on another timeline of the same cluster.
 CREATE OR REPLACE FUNCTION lease_internal.has_changed_timeline(here text) RETURNS boolean
@@ -80,7 +86,7 @@ END $$;
 
 -- Returns the end of one setting's period on this timeline, even if that has passed, and records it.
 CREATE OR REPLACE FUNCTION lease_internal.period_end(here text, grace interval, follows_restore boolean)
-RETURNS timestamptz LANGUAGE plpgsql AS $$
+RETURNS timestamptz LANGUAGE plpgsql STRICT AS $$
 DECLARE
     ends_at pg_catalog.timestamptz;
 BEGIN
@@ -114,11 +120,7 @@ BEGIN
     IF recovery_grace() > '0' THEN
         ends_at := period_end(current_timeline(), recovery_grace(), follows_restore => true);
     END IF;
-    IF sees_timeline() THEN
-        ends_at := GREATEST(ends_at, period_end(
-            format('%s/%s', current_timeline(), (SELECT oid FROM pg_database WHERE datname = current_database())),
-            failover_grace(), follows_restore => false));
-    END IF;
+    ends_at := GREATEST(ends_at, period_end(timeline_of_database(), failover_grace(), follows_restore => false));
     RETURN CASE WHEN ends_at > clock_timestamp() THEN ends_at END;
 END $$;
 
