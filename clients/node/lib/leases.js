@@ -9,10 +9,11 @@ const { NotAcquired, afterLoss } = require('./errors.js');
 const { Events } = require('./events.js');
 const { Lease } = require('./lease.js');
 const { runCallback, enclosing } = require('./nesting.js');
-const { checkOptions, checkResult, checkSettings, checkCallback, namesOf } = require('./options.js');
+const { checkOptions, checkSettings, checkCallback, namesOf } = require('./options.js');
 const { Components } = require('./components.js');
 const { RecoveryWarning, outlastRivals, recoveryRefusalOf } = require('./recovery.js');
 const { withEarlyRejection } = require('./rejection.js');
+const { settle } = require('./results.js');
 const { Run, hasRunOptions } = require('./runs.js');
 const { isPool, sourceOf } = require('./source.js');
 const { Tenure } = require('./tenure.js');
@@ -94,8 +95,11 @@ class Leases {
         if (run && !(await run.start())) return false;
         tenure.deliver();
         const lease = new Lease(tenure, run, release);
-        if (run) await run.perform(async () => checkResult(await runCallback(callback, tenure, lease)));
-        else checkResult(await runCallback(callback, tenure, lease));
+        if (run) await run.perform(async () => settle(await runCallback(callback, tenure, lease)));
+        else {
+          const parts = settle(await runCallback(callback, tenure, lease));
+          if (parts) await parts;
+        }
       } finally {
         await release();
       }
@@ -163,7 +167,7 @@ class Leases {
       void components.renewer.remove(tenure);
       if (!this.#isClosed) this.#unregister(tenure);
     };
-    return new Lease(tenure, undefined, release);
+    return new Lease(tenure, undefined, release, !isRequired && timeouts.wait < Infinity);
   }
 
   /** @param {string} owner */

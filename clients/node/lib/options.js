@@ -1,7 +1,7 @@
 // Validates the application's arguments before anything is sent. timeouts.js validates durations, and runs.js the
 // options of a run.
 'use strict';
-const { isGeneratorFunction, isGeneratorObject } = require('#host').util.types;
+const { isGeneratorFunction } = require('#host').util.types;
 
 /** @param {string} text */
 const words = (text) => new Set(text.split(/\s+/));
@@ -72,14 +72,6 @@ function checkCallback(callback) {
     throw new TypeError('the callback must be a plain or async function');
 }
 
-/** @param {unknown} result The callback's return value. */
-function checkResult(result) {
-  if (result && isGeneratorObject(result))
-    throw new TypeError(
-      'the callback returned a generator, which would run without the lease: consume it inside the callback',
-    );
-}
-
 /**
  * Returns the names in the order in which all processes lock several leases.
  *
@@ -97,4 +89,4 @@ function namesOf(given) {
   return names.sort();
 }
 
-module.exports = { checkOptions, checkResult, checkSettings, checkCallback, namesOf };
+module.exports = { checkOptions, checkSettings, checkCallback, namesOf };

@@ -3,7 +3,7 @@
 // records and releases are never refused, because they might still work.
 'use strict';
 
-/** The functions that keep and end a lease. lease_renew_each needs lease_renew, and lease_release_nowait lease_release. */
+/** The functions that keep and end a lease. Each variant also needs EXECUTE on the plain function. */
 const LEASE_FUNCTIONS = [
   'lease_token',
   'lease_recovery_end',

@@ -1,7 +1,9 @@
 // Leases that span calls, and the events.
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { test } from 'node:test';
+import { transformSync } from 'esbuild';
 import pg from 'pg';
 
 import { Lost } from 'pg-lease';
@@ -38,6 +40,38 @@ test('acquireOrThrow() rejects where acquire() returns null, and waits without l
   await breakLease('busy');
   await (await waiting).release();
   await assert.rejects(leases.acquireOrThrow('busy', { signal: AbortSignal.abort() }), { name: 'AbortError' });
+});
+
+/** Runs a block with "await using" in a process of its own, which an uncaught error ends. */
+function runUsing(call) {
+  const source = `import { Leases } from 'pg-lease';
+    const leases = new Leases();
+    {
+      await using lease = await leases.${call};
+      console.log('ran');
+    }`;
+  const options = { input: transformSync(source, { target: 'node20' }).code, cwd: new URL('..', import.meta.url) };
+  return spawnSync(process.execPath, ['--input-type=module'], { ...options, encoding: 'utf8' });
+}
+
+test('"await using" refuses a lease that could have been null, and releases it although the process dies', async () => {
+  for (const names of ["'nullable'", "['nullable', 'nullable 2']"]) {
+    const { stdout, stderr } = runUsing(`acquire(${names}, { wait: 500, ttl: 600_000, keep: 600_000 })`);
+    assert.equal(stdout, '');
+    assert.match(stderr, /TypeError: .* use acquireOrThrow\(\)/);
+    await until("SELECT state = 'free' FROM leases WHERE name = 'nullable'");
+  }
+});
+
+test('"await using" accepts the calls that never return null', async () => {
+  for (const call of [
+    "acquire('sure')",
+    "acquire('sure', { wait: Infinity })",
+    "acquireOrThrow('sure', { wait: 0 })",
+  ]) {
+    assert.equal(runUsing(call).stdout, 'ran\n');
+    assert.equal(await state('sure'), 'free, released');
+  }
 });
 
 test('an acquired lease that is lost expires, although its holder never releases it', async () => {

@@ -67,27 +67,28 @@ test('another spelling of oncePer is an error, and other unknown options and set
   ]);
 });
 
-test('a key that looks like a period works, with a warning on each call', async (t) => {
-  const [own, lines] = open(t, { database });
-  for (const key of ['1 day', '1d', '1h30m', '1.5 Hours', '@daily', 'WEEKLY']) {
-    for (const isDue of [true, false]) assert.equal(await own.run('period', { once: key }, () => {}), isDue);
-    const warning =
-      `lease "period": the key "${key}" looks like a period, but once runs the job only once for each key; ` +
-      'to run it in every period, use oncePer';
-    assert.deepEqual(lines.splice(0), [warning, warning]);
-  }
-  for (const key of ['1234d', '12D345D', '42', '2024-01-31', 'daily-42', 'v1d', '1d\n'])
-    assert.equal(await own.run('period', { once: key }, () => {}), true);
-  assert.deepEqual(lines, []);
+test('an ambiguous period or start is refused with advice', async () => {
+  for (const [advice, times] of [
+    [/'1 month' or '1 min'$/, ['1M', ' 1 M\n', '1Y1M']],
+    [/decimal point/, ['1,5h', '0,5 days', 'PT1,5H']],
+    [/each number a unit/, ['1h30', '1 hour 30\r\n', '1d12', '1 5 hours', '1 day 2']],
+  ])
+    for (const time of times)
+      for (const options of [{ oncePer: time }, { oncePer: '1 year', start: time }])
+        await assert.rejects(leases.run('ambiguous', { ...options, zone: 'UTC' }, fail), {
+          name: 'RangeError',
+          message: advice,
+        });
+  assert.equal(await state('ambiguous'), undefined);
 });
 
-test('work that returns a generator has failed', async () => {
-  for (const steps of [function* () {}, async function* () {}])
-    for (const work of [() => steps(), async () => steps()])
-      await assert.rejects(leases.run('generator', { once: 'key', attempts: 4 }, work), {
-        message: 'the callback returned a generator, which would run without the lease: consume it inside the callback',
-      });
-  assert.equal(await sql("SELECT count(*) FROM lease_runs WHERE name = 'generator' AND state = 'failed'"), '4');
+test('other spellings of a period mean what they mean to the server', async () => {
+  const withUnits = ['1 day', '1 mon', '1 Month', '15m', '15 MIN', '1.5h', '1h30m', '1H30M', '1m30', '3h00', '1000MS'];
+  const others = ['03:00', '1 day 02:00', '1 02:00:00', '1-6', 'P1M', 'PT1M', 'P1DT2H', '@ 1 day, 2 hours', ' 1d\r\n'];
+  for (const oncePer of [...withUnits, ...others]) {
+    assert.equal(await leases.run(`every ${oncePer}`, { oncePer, zone: 'UTC' }, () => {}), true);
+    assert.equal(await sql('SELECT period = $2 FROM lease_runs WHERE name = $1', `every ${oncePer}`, oncePer), true);
+  }
 });
 
 test('work that blocks the event loop in steps of 0.3 ttl keeps its lease', async (t) => {
