@@ -16,8 +16,7 @@ var rolledBack = []string{"0A", "22", "25006", "40001", "40P01", "42", "55P03"}
 // error, you still hold the lease, because no process is waiting or the server is in a recovery period. It returns an
 // ErrLost if the lease had already ended or the outcome is unknown. After any other error, you still hold the lease.
 //
-// HandOver times out after one TTL, or 10 seconds if that is shorter. Keep does not apply to it. It requires version
-// 1.1 of the extension.
+// HandOver times out after one TTL, or 10 seconds if that is shorter. Keep does not apply to it.
 func (l *Lease) HandOver(ctx context.Context, db *sql.DB, successor string) (bool, error) {
 	if len(l.Names) > 1 {
 		return false, errors.New("HandOver needs a single lease")

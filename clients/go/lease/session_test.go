@@ -9,6 +9,8 @@ func TestWithDefaults(t *testing.T) {
 		"postgres://host/jobs":            "postgres://host/jobs?b=2&a=1",
 		"postgres://host/jobs?":           "postgres://host/jobs?b=2&a=1",
 		"postgresql://host/jobs?ab=4&a=3": "postgresql://host/jobs?b=2&ab=4&a=3",
+		"postgres://x:1,[::1],y/?a=1+2":   "postgres://x:1,[::1],y/?b=2&a=1+2",
+		"postgres://%2Ftmp/jobs?%61=3":    "postgres://%2Ftmp/jobs?b=2&%61=3",
 		"registeredConnConfig0":           "registeredConnConfig0",
 	} {
 		if got := withDefaults(dsn, "a=1", "b=2"); got != expected {

@@ -53,7 +53,7 @@ func (w *waits) awaitFront(a *acquisition) (leave func(), err error) {
 	if hasOthers {
 		if _, isAtFront := receive(a.ctx, isFirst, a.until-now()); !isAtFront {
 			if err = a.ctx.Err(); err == nil {
-				err = a.notAcquired()
+				err = a.refusal()
 			}
 		}
 	}

@@ -184,11 +184,11 @@ func TestAttemptWaitsForTheReleaseOfItsNameUntilThatIsLate(t *testing.T) {
 }
 
 func TestAttemptThatWasSentJustBeforeTheReleaseOfItsNameIsRepeated(t *testing.T) {
-	const tagOfRefusal = "SELECT 0"
+	const rowOfRefusal = "\x00\x01\x00\x00\x00\x01 " // It has one value, which is a space.
 	testAlone(t, func(s *stage) {
 		server := s.useOverlap()
 		report, ended := s.hold("report", time.Hour), make(chan error, 1)
-		server.pause.Store(&pause{tagOfRefusal, func() { ended <- report.end(nil) }})
+		server.pause.Store(&pause{rowOfRefusal, func() { ended <- report.end(nil) }})
 		s.is(s.run("report"), nil)
 		s.is(<-ended, nil)
 	})

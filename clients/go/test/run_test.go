@@ -41,9 +41,9 @@ func TestPanicReleasesTheLease(t *testing.T) {
 	})
 }
 
-func TestEndlessTTLWorksAndEndedContextTakesNoLease(t *testing.T) {
+func TestLongestTTLWorksAndEndedContextTakesNoLease(t *testing.T) {
 	test(t, func(s *stage) {
-		held := s.hold("endless", lease.Forever)
+		held := s.hold("longest", 10*365*24*time.Hour)
 		s.is(held.end(held.ctx.Err()), nil)
 		s.equal(s.leases.Run(held.ctx, "ended", time.Second, idle), "context canceled")
 		s.equal(s.state("ended"), "")

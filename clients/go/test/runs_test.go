@@ -1,8 +1,10 @@
 package test
 
 import (
+	"context"
 	"errors"
 	"io"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -93,21 +95,27 @@ func TestFailureAfterFinishLeavesTheRunToItsOpenTransaction(t *testing.T) {
 	})
 }
 
-func TestKeyThatLooksLikeAPeriodWorksWithAWarning(t *testing.T) {
+func TestMistakenKeyWorksWithOneWarningForEachCall(t *testing.T) {
 	test(t, func(s *stage) {
-		for _, key := range []string{"2026-01-01", "15", "daily-7", "1234d", "12d345d", "123456s", "1d\n"} {
-			s.is(s.run("job", lease.Once(key)), nil)
-		}
-		var expected []string
-		for _, key := range []string{"1d", "1 Day", "@daily", "1.5 hours", (24 * time.Hour).String()} {
+		for _, key := range []string{"2026-01-01", "1d", "v1\n"} {
 			s.is(s.run("job", lease.Once(key)), nil)
 			s.is(s.run("job", lease.Once(key)), lease.ErrNotAcquired)
-			warning := `lease "job": the key "` + key + `" looks like a period, but Once runs the job only once for each key; ` +
-				"to run it in every period, use OncePer"
-			expected = append(expected, warning, warning)
 		}
 		s.leases.Close() // This waits for the log.
-		s.equal(s.log(), strings.Join(expected, "\n"))
+		s.equal(strings.Count(s.log(), `key "1d" of lease "job" looks like a period`), "2")
+		s.equal(strings.Count(s.log(), `key "v1\n" of lease "job" ends in a line break`), "2")
+		s.equal(len(s.messages), "4")
+	})
+}
+
+func TestCallbackThatEndsItsGoroutineFailsTheRun(t *testing.T) {
+	test(t, func(s *stage) {
+		go s.leases.Run(background, "job", time.Hour, func(context.Context, *lease.Lease) error {
+			runtime.Goexit()
+			return nil
+		}, lease.Once("key"))
+		s.until(func() bool { return s.state("job") == "free" })
+		s.equal(s.query("SELECT state FROM lease_runs"), "failed")
 	}, "pgx/v5")
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/lib/pq"
 
 	"lease"
+	"leasetests/examples"
 )
 
 var (
@@ -29,8 +30,8 @@ var (
 
 // The pools of the library's page
 var pools = map[string]func() pool{
-	"pgxpool_example":  func() pool { return ofPgxpool(openAsExample, requireTenant) },
-	"pgxpool_veto":     func() pool { return ofPgxpool(openAsExample, hasTenant) },
+	"pgxpool_example":  func() pool { return ofPgxpool(examples.OpenLeases, requireTenant) },
+	"pgxpool_veto":     func() pool { return ofPgxpool(examples.OpenLeases, hasTenant) },
 	"pgxpool_settings": func() pool { return ofPgxpool(openWithSettings, requireTenant) },
 	"pgxpool_lending":  func() pool { return ofPgxpool(openWithPoolConnector, requireTenant) },
 	"sql_fallback":     func() pool { return ofDB(pgx5Driver, openWithFallback) },
@@ -134,4 +135,8 @@ func (c connector) dsn() string {
 		dsn += " " + c.unprepared
 	}
 	return dsn
+}
+
+func openWithFallback(db *sql.DB, source driver.Connector) (*lease.Leases, error) {
+	return lease.OpenConnector(source, lease.Fallback(db))
 }

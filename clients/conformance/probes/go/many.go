@@ -19,7 +19,12 @@ var fenced sync.Map // the transactions that the order "fence" has left open, by
 
 // many runs jobs in one process, by the orders of the input.
 func many() {
-	settings := eventSettings()
+	var settings []lease.Setting
+	if os.Getenv("PROBE_EVENTS") != "" {
+		settings = append(settings, lease.OnEvent(func(event lease.Event) {
+			fmt.Fprintln(os.Stderr, "event", event.Kind, event.Name, event.Token, event.Latency.Seconds())
+		}))
+	}
 	for variable, setting := range map[string]func(int) lease.Setting{"PROBE_CONNECTIONS": lease.Connections, "PROBE_WAITS": lease.Waits} {
 		if number := os.Getenv(variable); number != "" {
 			settings = append(settings, setting(must(strconv.Atoi(number))))
