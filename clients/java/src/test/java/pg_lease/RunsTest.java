@@ -95,18 +95,11 @@ final class RunsTest extends Fixture {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"1d", "15min", "1 hour", "1.5 Days", "1h30m", "DAILY", "@weekly"})
-  void keyThatLooksLikePeriodWorksAndWarnsOnEachCall(String key) throws Exception {
+  @ValueSource(strings = {"1d", "v1\n"})
+  void mistakenKeyWorksAndLogsTheWarningOfTheServerOnEachCall(String key) throws Exception {
     assertTrue(leases.run("job", OPTIONS.once(key), Lease::check));
     assertFalse(leases.run("job", OPTIONS.once(key), NEVER));
-    assertEquals(2, logged("lease \"job\": the key \"" + key + "\" looks like a period"));
-  }
-
-  @ParameterizedTest
-  @ValueSource(strings = {"42", "2026-03-01", "1234d", "12D345D", "daily-42", "v1d"})
-  void otherKeyCausesNoWarning(String key) throws Exception {
-    assertTrue(leases.run("job", OPTIONS.once(key), Lease::check));
-    assertFalse(hasLogged("looks like a period"));
+    assertEquals(2, logged(key.equals("1d") ? "looks like a period" : "ends in a line break"));
   }
 
   @Test
