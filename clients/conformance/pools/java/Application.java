@@ -84,7 +84,7 @@ public final class Application {
     return switch (pool) {
       case "hikari" -> new Application(hikari(), new LeaseSettings());
       case "dbcp" -> new Application(dbcp(), new LeaseSettings());
-      case "dbcp_waits" -> new Application(dbcp(), new LeaseSettings().waits(2)); // as 1.2 asked
+      case "dbcp_waits" -> new Application(dbcp(), new LeaseSettings().waits(2));
       default -> throw new IllegalArgumentException(pool);
     };
   }

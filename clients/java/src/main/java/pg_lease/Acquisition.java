@@ -388,8 +388,7 @@ final class Acquisition {
       // The grant may be almost as old as the request, so a renewal restarts the TTL. The renewal
       // also waits for a synchronous standby, which a cancelled grant may not have reached.
       sent = Clock.now();
-      isGranted = (Boolean) executeOnce(sent + timeouts.confirmTimeout(), Statements.RENEW,
-          tenure.array(), tenure.owner, tenure.ttl(), tenure.array());
+      isGranted = renew(sent + timeouts.confirmTimeout());
     }
     if (isGranted) {
       tenure.grant(response.value(), response.statements(), began);
@@ -400,6 +399,14 @@ final class Acquisition {
     }
     mayHold = isGranted;
     return isGranted;
+  }
+
+  private boolean renew(long deadline) throws SQLException, InterruptedException {
+    String subject = tenure.subject();
+    return (Boolean) (tenure.isSingle()
+        ? executeOnce(deadline, Statements.RENEW, subject, tenure.owner, tenure.ttl())
+        : executeOnce(deadline, Statements.RENEW_ALL,
+            subject, tenure.owner, tenure.ttl(), subject));
   }
 
   private Object executeOnce(long deadline, String statement, Object... values)

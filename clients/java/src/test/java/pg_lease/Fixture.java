@@ -198,6 +198,13 @@ abstract class Fixture {
         System.getenv("PGHOST"), System.getenv("PGPORT"), database, user);
   }
 
+  /** Creates an empty database, and returns its URL. */
+  static String database(String name, String... options) throws SQLException {
+    sql("DROP DATABASE IF EXISTS " + name + " WITH (FORCE)");
+    sql("CREATE DATABASE " + name + " " + String.join(" ", options));
+    return URL.replace("/jobs", "/" + name);
+  }
+
   static Connection connect() throws SQLException {
     return DriverManager.getConnection(URL);
   }
