@@ -12,8 +12,9 @@ import pg_lease.Errors.NoFreeConnection;
 import pg_lease.Session.Response;
 
 /**
- * Acquires a lease: makes an attempt, waits if the caller wants to, and retries after errors. It
- * runs in the caller's thread, and needs no lock.
+ * Acquires a lease: makes an attempt, waits if the caller wants to, and retries after errors. A job
+ * that does not wait is delayed until the end of a {@link Recovery} period. It runs in the caller's
+ * thread, and needs no lock.
  *
  * <p>Invariant: an acquisition that fails releases whatever the server may have granted. An
  * interrupt ends it within about two seconds, and the release then continues in the background.
@@ -26,12 +27,15 @@ final class Acquisition {
   private final Timeouts timeouts;
   private final long began = Clock.now();
   private final long waitDeadline;
-  private final boolean isLock;
+  private final Caller caller;
   private final Backoff backoff = new Backoff(Timeouts.BACKOFF);
   private Connections connections;
   private Waits.Position position;
   // An attempt comes first, because a wait occupies a connection.
   private boolean shouldAttempt = true;
+  private boolean hasAttempted; // An attempt has had a response since the last error.
+  private Recovery recovery; // This period explains the latest refusal, or is null.
+  private boolean isDelayed;
   private boolean mayHold; // The server may have granted at least one of the names.
   private boolean hasCancelledWait; // The latest response may follow a cancel request.
   private long warnAt = began + Timeouts.DEADLOCK_WARNING_DELAY;
@@ -40,25 +44,23 @@ final class Acquisition {
   private boolean hasResponded; // The server has responded to an attempt since the last error.
   private long cleanupTimeout = Timeouts.CLEANUP_TIMEOUT;
 
-  /**
-   * Creates an acquisition. The caller of a lock, unlike a leader, may have a connection of the
-   * pool checked out while it waits.
-   */
   Acquisition(Components.Provider provider, Waits waits, Tenures tenures, Tenure tenure,
-      boolean isLock) {
+      Caller caller) {
     this.provider = provider;
     this.waits = waits;
     this.tenures = tenures;
     this.tenure = tenure;
-    this.isLock = isLock;
+    this.caller = caller;
     timeouts = tenure.timeouts;
     waitDeadline = began + timeouts.waitTimeout;
+    tenure.requestedAt = began;
   }
 
   /**
    * Returns false if the lease did not become available in time, or if the run is not due.
    *
    * @param run null without the option once or oncePer
+   * @throws NotAcquired instead of returning false, if the caller is {@link Caller#ACQUIRE}
    */
   boolean acquire(Runs run) throws SQLException, InterruptedException {
     boolean isHeld = false;
@@ -79,7 +81,14 @@ final class Acquisition {
         joinQueue();
       }
       boolean isGranted = retry(this::attemptOrWait);
+      while (!isGranted && recovery != null && caller == Caller.JOB && timeouts.waitTimeout == 0) {
+        delay();
+        isGranted = retry(this::attemptOrWait);
+      }
       waits.checkOpen();
+      if (!isGranted) {
+        reportRefusal();
+      }
       isHeld = isGranted;
       return isHeld;
     } catch (InterruptedException error) {
@@ -94,6 +103,32 @@ final class Acquisition {
       if (position != null) {
         waits.leave(position);
       }
+    }
+  }
+
+  /** Sleeps until the end of the recovery period, without a reserved session. */
+  private void delay() throws InterruptedException {
+    if (!isDelayed) {
+      recovery.warnOfDelay(tenure);
+    }
+    isDelayed = true;
+    connections.addTenures(-1);
+    try {
+      waits.sleep(recovery.end());
+    } finally {
+      connections.addTenures(1);
+    }
+    tenure.requestedAt = Clock.now();
+    inDoubtDeadline = 0; // The next attempt gets its own retries.
+  }
+
+  private void reportRefusal() {
+    if (caller == Caller.ACQUIRE) {
+      throw new NotAcquired(recovery != null ? recovery.refusal(tenure) : "not available: "
+          + String.join(", ", tenure.names) + " (query the view leases to see if it is held)");
+    }
+    if (recovery != null) {
+      recovery.warnOfRefusal(tenure, connections.source);
     }
   }
 
@@ -142,7 +177,7 @@ final class Acquisition {
    */
   private boolean isStarved() {
     return connections.source.isBorrowing && connections.lastUse < began
-        && (isLock || Pool.isInSpringTransaction());
+        && (caller == Caller.LOCK || Pool.isInSpringTransaction());
   }
 
   private long connectDeadline() {
@@ -231,6 +266,7 @@ final class Acquisition {
           backoff.reset(); // This is a new outage.
         }
         hasResponded = false;
+        hasAttempted = false;
         await(() -> false, backoff.next("acquire " + tenure.title(), error, deadline));
       }
     }
@@ -246,7 +282,8 @@ final class Acquisition {
           : waits.requestSlot(position) ? waitOnServer() : poll())) {
         return true;
       }
-    } while (Clock.now() < waitDeadline);
+      // The error may have been a failover, and only an attempt shows its recovery period.
+    } while (Clock.now() < waitDeadline || !hasAttempted);
     return false;
   }
 
@@ -254,7 +291,9 @@ final class Acquisition {
     Batches.Call call = new Batches.Call(kind, tenure, tenure.names.get(0), tenure.ttl(),
         connectDeadline(), this::responseDeadline);
     try {
-      return tenure.components.batches.execute(call, this::sendAttempt);
+      Response response = tenure.components.batches.execute(call, this::sendAttempt);
+      hasAttempted = true;
+      return response;
     } catch (InDoubt error) {
       mayHold = true;
       throw error;
@@ -272,7 +311,7 @@ final class Acquisition {
     session.isInterruptible = true;
     try {
       return tenure.isSingle()
-          ? session.execute(deadline, Statements.TRY, subject, owner, subject, owner, tenure.ttl())
+          ? session.execute(deadline, Statements.TRY, subject, owner, tenure.ttl(), subject, owner)
           : session.execute(deadline, Statements.TRY_ALL, subject, owner, tenure.ttl());
     } catch (SQLException error) {
       if (error instanceof InDoubt && Thread.currentThread().isInterrupted()) {
@@ -383,8 +422,16 @@ final class Acquisition {
     hasResponded = true;
     boolean isGranted = response.value() != null;
     mayHold = mayHold || isGranted;
+    if (response.recovery() != null || recovery != null && recovery.isOver()) {
+      recovery = response.recovery();
+    }
+    if (isGranted && isDelayed) {
+      // All machines wake at once, and a short job could finish before the slowest has tried.
+      waits.sleep(Clock.now() + timeouts.pauseAfterDelay());
+    }
     long sent = response.sent();
-    if (isGranted && (hasCancelledWait || Clock.now() - sent > timeouts.renewalInterval())) {
+    if (isGranted
+        && (isDelayed || hasCancelledWait || Clock.now() - sent > timeouts.renewalInterval())) {
       // The grant may be almost as old as the request, so a renewal restarts the TTL. The renewal
       // also waits for a synchronous standby, which a cancelled grant may not have reached.
       sent = Clock.now();
@@ -416,5 +463,16 @@ final class Acquisition {
       session.isInterruptible = true;
       return session.execute(deadline, statement, values).value();
     });
+  }
+
+  /** The call of the application. */
+  enum Caller {
+    /** A job of run() or a task of ShedLock, which a recovery period delays. */
+    JOB,
+    TRY_ACQUIRE,
+    /** Waits indefinitely by default, and throws instead of returning no lease. */
+    ACQUIRE,
+    /** Unlike a leader, it may have a connection of the pool checked out while it waits. */
+    LOCK
   }
 }

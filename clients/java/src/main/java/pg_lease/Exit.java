@@ -42,4 +42,14 @@ final class Exit {
     }
     return isChanged;
   }
+
+  /** Returns whether the JVM is shutting down, which it shows only by refusing to change hooks. */
+  static boolean hasBegun() {
+    try {
+      Runtime.getRuntime().removeShutdownHook(Thread.currentThread());
+      return false;
+    } catch (IllegalStateException inProgress) {
+      return true;
+    }
+  }
 }

@@ -104,7 +104,7 @@ public final class LeaseLock implements Lock {
   }
 
   private boolean acquire(Duration wait, Hold earlier) throws InterruptedException {
-    Lease lease = leases.tryUnchecked(name, options.waitFor(wait));
+    Lease lease = leases.tryUnchecked(name, options.waitFor(wait), Acquisition.Caller.LOCK);
     if (lease != null) {
       HOLDS.put(key(), new Hold(lease, earlier));
     }

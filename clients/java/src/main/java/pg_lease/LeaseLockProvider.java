@@ -5,10 +5,12 @@ import java.util.Optional;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
+import pg_lease.Acquisition.Caller;
 
 /**
  * A lock provider for ShedLock 4.9 or later. It renews the lease while the task runs, and
- * interrupts the task's thread if the lease is lost.
+ * interrupts the task's thread if the lease is lost. While the server grants no leases after a
+ * failover, {@code lock} sleeps, so that the task is delayed instead of skipped.
  *
  * <p>{@code lockAtMostFor} is the TTL: the lease expires this long after the process dies, but no
  * sooner than one second. {@code lockAtLeastFor} keeps other processes out for that long after the
@@ -64,10 +66,9 @@ public final class LeaseLockProvider implements LockProvider {
   public Optional<SimpleLock> lock(LockConfiguration task) {
     Leases.Options options =
         new Leases.Options(ttl(task.getLockAtMostFor())).keep(task.getLockAtLeastFor());
-    long requestedAt = Clock.now();
     try {
-      return Optional.ofNullable(leases.tryUnchecked(task.getName(), options))
-          .map(lease -> new Task(lease, requestedAt).handle);
+      return Optional.ofNullable(leases.tryUnchecked(task.getName(), options, Caller.JOB))
+          .map(lease -> new Task(lease).handle);
     } catch (InterruptedException error) {
       Thread.currentThread().interrupt();
       return Optional.empty();
@@ -81,13 +82,11 @@ public final class LeaseLockProvider implements LockProvider {
   private final class Task {
     private final Task outer = current(); // This is the enclosing task, or null.
     private final Lease lease;
-    private final long requestedAt;
     private final Interruption interruption;
     private volatile Handle handle = new Handle(); // Unlocking sets the handle to null.
 
-    Task(Lease lease, long requestedAt) {
+    Task(Lease lease) {
       this.lease = lease;
-      this.requestedAt = requestedAt;
       interruption = new Interruption(lease);
       CURRENT.set(this);
       if (!isRenewing) {
@@ -120,8 +119,8 @@ public final class LeaseLockProvider implements LockProvider {
           return Optional.empty();
         }
         // The server counts the option keep from the grant.
-        lease.tenure.keep =
-            lockAtLeastFor.isZero() ? null : lockAtLeastFor.plusNanos(Clock.now() - requestedAt);
+        lease.tenure.keep = lockAtLeastFor.isZero()
+            ? null : lockAtLeastFor.plusNanos(Clock.now() - lease.tenure.requestedAt);
         handle = new Handle();
         return Optional.of(handle);
       }

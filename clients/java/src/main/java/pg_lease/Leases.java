@@ -8,6 +8,7 @@ import java.time.ZoneId;
 import java.util.List;
 import java.util.Objects;
 import javax.sql.DataSource;
+import pg_lease.Acquisition.Caller;
 
 /**
  * Acquires leases in one database. Create one object, and share it between all threads.
@@ -106,6 +107,9 @@ public final class Leases implements AutoCloseable {
    * Acquires the lease, runs your job in this thread, and releases the lease. If the lease is lost
    * in the meantime, the thread is interrupted.
    *
+   * <p>After a failover, the server grants no leases for a while. Unless you have set
+   * {@link Options#waitFor}, this sleeps until then, so that the job is delayed instead of skipped.
+   *
    * <p>With {@code once} or {@code oncePer}, this returns only after the success has been recorded.
    * If the job throws, this waits up to 5 seconds for the failure to be recorded, after which the
    * record and the release continue in the background.
@@ -126,7 +130,7 @@ public final class Leases implements AutoCloseable {
   public <E extends Exception> boolean run(List<String> names, Options options, Work<E> work)
       throws E, SQLException, InterruptedException {
     Objects.requireNonNull(work);
-    Lease lease = acquireOrNull(names, options, Duration.ZERO, false);
+    Lease lease = acquireOrNull(names, options, Caller.JOB);
     return lease != null && lease.runAndRelease(work);
   }
 
@@ -161,7 +165,7 @@ public final class Leases implements AutoCloseable {
    */
   public Lease tryAcquire(List<String> names, Options options)
       throws SQLException, InterruptedException {
-    return acquireOrNull(names, options.withoutRun(), Duration.ZERO, false);
+    return acquireOrNull(names, options.withoutRun(), Caller.TRY_ACQUIRE);
   }
 
   /**
@@ -202,12 +206,7 @@ public final class Leases implements AutoCloseable {
    */
   public Lease acquire(List<String> names, Options options)
       throws SQLException, InterruptedException {
-    Lease lease = acquireOrNull(names, options.withoutRun(), Options.FOREVER, false);
-    if (lease == null) {
-      throw new NotAcquired("not available: " + String.join(", ", names)
-          + " (query the view leases to see if it is held)");
-    }
-    return lease;
+    return acquireOrNull(names, options.withoutRun(), Caller.ACQUIRE);
   }
 
   /**
@@ -260,22 +259,23 @@ public final class Leases implements AutoCloseable {
   }
 
   /** Works like tryAcquire() for a lock, whose interface allows no SQLException. */
-  Lease tryUnchecked(String name, Options options) throws InterruptedException {
+  Lease tryUnchecked(String name, Options options, Caller caller) throws InterruptedException {
     try {
-      return acquireOrNull(List.of(name), options, Duration.ZERO, true);
+      return acquireOrNull(List.of(name), options, caller);
     } catch (SQLException error) {
       throw new IllegalStateException(
           "could not acquire lease \"" + name + "\": " + Errors.oneLine(error), error);
     }
   }
 
-  private Lease acquireOrNull(List<String> names, Options options, Duration defaultWait,
-      boolean isLock) throws SQLException, InterruptedException {
-    Duration wait = Objects.requireNonNullElse(options.wait, defaultWait);
+  private Lease acquireOrNull(List<String> names, Options options, Caller caller)
+      throws SQLException, InterruptedException {
+    Duration wait = Objects.requireNonNullElse(options.wait,
+        caller == Caller.ACQUIRE ? Options.FOREVER : Duration.ZERO);
     Timeouts timeouts = new Timeouts(options.ttl, wait, options.grace);
     Tenure tenure = new Tenure(names, timeouts, options.keep, events);
     Runs run = options.plan == Runs.Plan.NONE ? null : new Runs(tenure, options.plan);
-    return new Acquisition(provider, waits, tenures, tenure, isLock).acquire(run)
+    return new Acquisition(provider, waits, tenures, tenure, caller).acquire(run)
         ? new Lease(tenures, tenure, run) : null;
   }
 

@@ -51,6 +51,8 @@ final class Timeouts {
   static final long FAST_CALL_WINDOW = 100 * MILLISECOND;
   /** If the server cannot spare a connection for overlapping, it is asked again after this time. */
   static final long OVERLAP_RETRY_INTERVAL = 60 * SECOND;
+  /** Responses disagree a little on the end of a recovery period, which is logged only once. */
+  static final long RECOVERY_LOG_SLACK = SECOND;
 
   // Renewing
 
@@ -224,6 +226,11 @@ final class Timeouts {
   /** Returns how long the renewal of a late grant may take, which leaves half of the new TTL. */
   long confirmTimeout() {
     return ttl / 2;
+  }
+
+  /** Returns how long a delayed job holds its lease before it starts, so that its rivals skip. */
+  long pauseAfterDelay() {
+    return Math.min(SECOND, ttl / 3);
   }
 
   /** Returns the allowance for timers that fire late and for clocks that drift. */

@@ -127,6 +127,21 @@ final class Waits {
     }
   }
 
+  /**
+   * Delays a job until that time. Throws like checkOpen(), and also once the JVM shuts down,
+   * because Spring would wait for the delay, and then kill the job that other machines skip.
+   */
+  void sleep(long until) throws InterruptedException {
+    Position position = join(List.of()); // This queue belongs to no lease, but close() wakes it.
+    try {
+      if (await(Exit::hasBegun, until)) {
+        throw new IllegalStateException("the delayed job does not start: the JVM is shutting down");
+      }
+    } finally {
+      leave(position);
+    }
+  }
+
   /** Throws if this thread is interrupted, or if the Leases object is closed. */
   void checkOpen() throws InterruptedException {
     Interruption.check();

@@ -149,7 +149,8 @@ final class OverlapTest extends Fixture {
   }
 
   private boolean isWorthwhileAfter(Duration time, int count) {
-    overlap.handleResponse(new Session.Response(null, Clock.now() - time.toNanos(), null), count);
+    long sent = Clock.now() - time.toNanos();
+    overlap.handleResponse(new Session.Response(null, sent, null, null), count);
     return overlap.isWorthwhile();
   }
 

@@ -1,0 +1,81 @@
+package pg_lease;
+
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+
+/**
+ * Another server, which starts as a copy of a running one. Its files are in the folder of the
+ * tests' server, so the harness stops it even if this process dies.
+ */
+final class Server implements AutoCloseable {
+  private static final Path FOLDER = Path.of(System.getenv("LEASE_SOCKET_DIR"));
+
+  private final int port;
+  private final Path data;
+
+  private Server(String sourcePort, boolean isStandby, String... settings) throws Exception {
+    try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
+      port = free.getLocalPort();
+    }
+    data = FOLDER.resolve("copy-" + port);
+    run("pg_basebackup", "-h", FOLDER.toString(), "-p", sourcePort, "-D", data.toString(),
+        "--checkpoint=fast", "--no-sync", "--write-recovery-conf");
+    if (!isStandby) {
+      Files.delete(data.resolve("standby.signal"));
+    }
+    control("start", "-l", data + "/log", "-o", "-p " + port + " " + String.join(" ", settings));
+  }
+
+  /** Starts a standby of the tests' server, with options for postgres. */
+  static Server standby(String... settings) throws Exception {
+    return new Server(System.getenv("PGPORT"), true, settings);
+  }
+
+  static Server standbyOf(Server primary) throws Exception {
+    return new Server(String.valueOf(primary.port), true);
+  }
+
+  /** Starts a primary with the data of the tests' server. */
+  static Server primary() throws Exception {
+    return new Server(System.getenv("PGPORT"), false);
+  }
+
+  /** Returns a URL that lists these servers. */
+  static String url(Server... servers) {
+    return Stream.of(servers).map(server -> "127.0.0.1:" + server.port)
+        .collect(Collectors.joining(",", "jdbc:postgresql://", "/jobs?user=postgres"));
+  }
+
+  void control(String... arguments) throws Exception {
+    ProcessBuilder command = asOwner("pg_ctl", "-s", "-D", data.toString());
+    command.command().addAll(List.of(arguments));
+    Fixture.output(command.start());
+  }
+
+  @Override
+  public void close() throws Exception {
+    if (Files.exists(data.resolve("postmaster.pid"))) {
+      control("stop", "-m", "immediate");
+    }
+    run("rm", "-r", data.toString());
+  }
+
+  private static void run(String... words) throws Exception {
+    Fixture.output(asOwner(words).start());
+  }
+
+  /** PostgreSQL refuses to run as root. */
+  private static ProcessBuilder asOwner(String... words) throws Exception {
+    ProcessBuilder command = new ProcessBuilder(words);
+    if (System.getProperty("user.name").equals("root")) {
+      String asUser = Path.of("../../test/harness/as-user").toAbsolutePath().toString();
+      command.command().addAll(0, List.of(asUser, Files.getOwner(FOLDER).getName()));
+    }
+    return command.directory(FOLDER.toFile()).redirectErrorStream(true);
+  }
+}
