@@ -101,13 +101,14 @@ record Hikari(DataSource pool) {
       inner = pool.unwrap(PGSimpleDataSource.class);
     }
     if (inner != null) {
-      return user == null ? inner.getConnection() : inner.getConnection(user, password);
+      DataSource primary = DriverSettings.withTarget(inner);
+      return user == null ? primary.getConnection() : primary.getConnection(user, password);
     }
     if (!(get(pool, "getJdbcUrl") instanceof String url)) {
       return null;
     }
     Properties given = (Properties) get(pool, "getDataSourceProperties");
-    DataSource driver = driverOf(url, Source.settings(given, user, password, seconds));
+    DataSource driver = driverOf(url, DriverSettings.of(url, given, user, password, seconds));
     return driver == null ? null : driver.getConnection();
   }
 

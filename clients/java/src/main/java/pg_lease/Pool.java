@@ -85,7 +85,7 @@ final class Pool extends Source {
     }
     if (session == null) { // The library waits for the pool, as the application would.
       isBorrowing = !(source instanceof PGSimpleDataSource);
-      session = adopt(source.getConnection());
+      session = askSource();
       return pool == null ? session : checkIfSuspect(session);
     }
     isBorrowing = session.isBorrowed;
@@ -96,7 +96,11 @@ final class Pool extends Source {
   Session connectSpare(int seconds) throws SQLException {
     findTarget();
     Hikari pool = target.hikari;
-    return pool == null ? adopt(source.getConnection()) : pool.openSession(seconds);
+    return pool == null ? askSource() : pool.openSession(seconds);
+  }
+
+  private Session askSource() throws SQLException {
+    return adopt(DriverSettings.withTarget(source).getConnection());
   }
 
   /**
@@ -247,7 +251,7 @@ final class Pool extends Source {
       return simple.getConnectTimeout();
     }
     return get(pool, "getDataSourceProperties") instanceof Properties given
-        ? connectTimeoutOf(String.valueOf(get(pool, "getJdbcUrl")), given) : 0;
+        ? DriverSettings.connectTimeout(String.valueOf(get(pool, "getJdbcUrl")), given) : 0;
   }
 
   @Override

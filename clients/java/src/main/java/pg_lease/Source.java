@@ -6,16 +6,12 @@ import java.sql.DriverManager;
 import java.sql.SQLException;
 import java.util.Arrays;
 import java.util.Properties;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
 
 /**
  * What the application has passed for connecting: a URL, a function, or a {@link Pool}. Several
  * background threads may call it concurrently, and block while they connect.
  */
 abstract class Source {
-  private static final Pattern CONNECT_TIMEOUT = Pattern.compile("[?&]connectTimeout=([^&]*)");
-
   final Object identity; // Sources with an equal identity can share their idle connections.
   final Policy policy;
   volatile boolean isBorrowing; // As far as is known, connections come from a pool.
@@ -94,45 +90,15 @@ abstract class Source {
     return new Source(Arrays.asList(url, user, password), new Policy(null), false) {
       @Override
       int connectTimeout() {
-        return connectTimeoutOf(url, new Properties());
+        return DriverSettings.connectTimeout(url, new Properties());
       }
 
       @Override
       Session connect(Preference preference, int seconds) throws SQLException {
-        Properties settings = settings(new Properties(), user, password, seconds);
+        Properties settings = DriverSettings.of(url, new Properties(), user, password, seconds);
         return Session.of(driver.connect(url, settings), false);
       }
     };
-  }
-
-  /** Returns the setting connectTimeout, or 0. The driver itself reports an invalid value. */
-  static int connectTimeoutOf(String url, Properties given) {
-    Matcher inUrl = CONNECT_TIMEOUT.matcher(url);
-    String value = inUrl.find() ? inUrl.group(1) : String.valueOf(given.get("connectTimeout"));
-    return value.matches("\\d{1,6}") ? Integer.parseInt(value) : 0;
-  }
-
-  /** Returns the driver's settings. The application's settings and URL override the defaults. */
-  static Properties settings(Properties given, String user, String password, int seconds) {
-    Properties settings = new Properties();
-    settings.setProperty("ApplicationName", "pg_lease");
-    // The driver then sends no SET, which suits a pooler.
-    settings.setProperty("assumeMinServerVersion", "9.0");
-    settings.setProperty("cancelSignalTimeout",
-        String.valueOf(Timeouts.CANCEL_SIGNAL_TIMEOUT_SECONDS));
-    settings.setProperty("connectTimeout", String.valueOf(seconds));
-    // This applies only while connecting.
-    settings.setProperty("socketTimeout", String.valueOf(seconds));
-    settings.setProperty("sslResponseTimeout", String.valueOf(1000 * seconds));
-    settings.setProperty("tcpKeepAlive", "true");
-    settings.putAll(given);
-    if (user != null) {
-      settings.setProperty("user", user);
-    }
-    if (password != null) {
-      settings.setProperty("password", password);
-    }
-    return settings;
   }
 
   /** Which connection a caller wants, if the source can both connect and borrow. */

@@ -164,12 +164,12 @@ final class FailoverTest extends Fixture {
   void waitThatOutlastsItsServerNamesThePeriod() throws Exception {
     Server old = closing(Server.primary());
     Server next = closing(Server.standbyOf(old));
+    next.control("promote");
     sql(Server.url(old), "SELECT lease_try('awaited', 'other', '1 min')");
     Leases machine = closing(new Leases(Server.url(old, next), null, null));
     final Future<NotAcquired> error = Background.start(() -> assertThrows(NotAcquired.class,
-        () -> machine.acquire("awaited", TTL, Duration.ofSeconds(6))));
+        () -> machine.acquire("awaited", TTL, Duration.ofSeconds(5))));
     await(Server.url(old), "SELECT count(*) = 1 FROM lease_waiters");
-    next.control("promote");
     old.control("stop", "-m", "immediate");
     assertTrue(error.get().getMessage().contains(PERIOD), error.get().getMessage());
   }

@@ -15,7 +15,8 @@ import java.util.stream.Stream;
 final class Server implements AutoCloseable {
   private static final Path FOLDER = Path.of(System.getenv("LEASE_SOCKET_DIR"));
 
-  private final int port;
+  final int port;
+
   private final Path data;
 
   private Server(String sourcePort, boolean isStandby, String... settings) throws Exception {
@@ -28,7 +29,7 @@ final class Server implements AutoCloseable {
     if (!isStandby) {
       Files.delete(data.resolve("standby.signal"));
     }
-    control("start", "-l", data + "/log", "-o", "-p " + port + " " + String.join(" ", settings));
+    start(settings);
   }
 
   /** Starts a standby of the tests' server, with options for postgres. */
@@ -49,6 +50,15 @@ final class Server implements AutoCloseable {
   static String url(Server... servers) {
     return Stream.of(servers).map(server -> "127.0.0.1:" + server.port)
         .collect(Collectors.joining(",", "jdbc:postgresql://", "/jobs?user=postgres"));
+  }
+
+  void startAsStandby() throws Exception {
+    run("touch", data + "/standby.signal");
+    start("-c primary_conninfo=");
+  }
+
+  private void start(String... settings) throws Exception {
+    control("start", "-l", data + "/log", "-o", "-p " + port + " " + String.join(" ", settings));
   }
 
   void control(String... arguments) throws Exception {

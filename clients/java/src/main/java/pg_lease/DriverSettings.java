@@ -1,0 +1,91 @@
+package pg_lease;
+
+import java.io.IOException;
+import java.sql.SQLException;
+import java.util.Properties;
+import javax.sql.DataSource;
+import org.postgresql.Driver;
+import org.postgresql.ds.PGSimpleDataSource;
+
+/**
+ * Reads the application's settings for the driver, and adds the library's defaults.
+ *
+ * <p>Invariant: a value that the application has chosen always applies.
+ */
+final class DriverSettings {
+  private static final String TARGET = "targetServerType";
+
+  private DriverSettings() {
+  }
+
+  /** Returns the setting connectTimeout, or 0. The driver itself reports an invalid value. */
+  static int connectTimeout(String url, Properties given) {
+    String value = String.valueOf(parse(url, given).get("connectTimeout"));
+    return value.matches("\\d{1,6}") ? Integer.parseInt(value) : 0;
+  }
+
+  /** Returns the settings to connect to the URL with. */
+  static Properties of(String url, Properties given, String user, String password, int seconds) {
+    Properties settings = new Properties();
+    settings.setProperty("ApplicationName", "pg_lease");
+    // The driver then sends no SET, which suits a pooler.
+    settings.setProperty("assumeMinServerVersion", "9.0");
+    settings.setProperty("cancelSignalTimeout",
+        String.valueOf(Timeouts.CANCEL_SIGNAL_TIMEOUT_SECONDS));
+    settings.setProperty("connectTimeout", String.valueOf(seconds));
+    // This applies only while connecting.
+    settings.setProperty("socketTimeout", String.valueOf(seconds));
+    settings.setProperty("sslResponseTimeout", String.valueOf(1000 * seconds));
+    settings.setProperty("tcpKeepAlive", "true");
+    if (lacksTarget(url, given)) {
+      settings.setProperty(TARGET, "primary");
+    }
+    settings.putAll(given);
+    if (user != null) {
+      settings.setProperty("user", user);
+    }
+    if (password != null) {
+      settings.setProperty("password", password);
+    }
+    return settings;
+  }
+
+  /** Returns a copy that asks for the primary if the source needs that, or else the source. */
+  static DataSource withTarget(DataSource source) throws SQLException {
+    // A subclass might choose the database or the password.
+    if (source.getClass() != PGSimpleDataSource.class) {
+      return source;
+    }
+    PGSimpleDataSource simple = (PGSimpleDataSource) source;
+    if (!lacksTarget(simple.getUrl(), new Properties())) {
+      return source;
+    }
+    PGSimpleDataSource copy = new PGSimpleDataSource();
+    try {
+      copy.initializeFrom(simple);
+    } catch (IOException | ClassNotFoundException error) {
+      throw new SQLException("could not copy the data source", "08001", error);
+    }
+    copy.setTargetServerType("primary");
+    return copy;
+  }
+
+  /** Returns whether the driver would take any of several hosts, and so perhaps a standby. */
+  private static boolean lacksTarget(String url, Properties given) {
+    Properties chosen = parse(url, given);
+    return chosen.getProperty("PGHOST", "").contains(",") && !chosen.containsKey(TARGET);
+  }
+
+  /** Returns what the application has chosen in the URL, the properties or a service file. */
+  private static Properties parse(String url, Properties given) {
+    // A wrapper passes the rest of a URL such as jdbc:otel:postgresql://host on to the driver.
+    String plain = url.replaceFirst("^jdbc:[\\w-]+:postgresql:", "jdbc:postgresql:");
+    Properties parsed = Driver.parseURL(plain, given);
+    Properties chosen = new Properties();
+    chosen.putAll(given); // Some versions of the driver omit values that are not strings.
+    if (parsed != null) {
+      chosen.putAll(parsed);
+    }
+    return chosen;
+  }
+}
