@@ -14,7 +14,7 @@ import pg_lease.Acquisition.Caller;
  *
  * <p>{@code lockAtMostFor} is the TTL: the lease expires this long after the process dies, but no
  * sooner than one second. {@code lockAtLeastFor} keeps other processes out for that long after the
- * acquisition, or after {@code extend}.
+ * acquisition, or after {@code extend}. Both count as ten years if they are longer.
  *
  * <p>Because of the renewals, a task that hangs blocks its job on all nodes indefinitely. To
  * prevent that, use {@link #expireAtLockAtMostFor}.
@@ -65,7 +65,7 @@ public final class LeaseLockProvider implements LockProvider {
   @Override
   public Optional<SimpleLock> lock(LockConfiguration task) {
     Leases.Options options =
-        new Leases.Options(ttl(task.getLockAtMostFor())).keep(task.getLockAtLeastFor());
+        new Leases.Options(ttl(task.getLockAtMostFor())).keep(capped(task.getLockAtLeastFor()));
     try {
       return Optional.ofNullable(leases.tryUnchecked(task.getName(), options, Caller.JOB))
           .map(lease -> new Task(lease).handle);
@@ -76,7 +76,12 @@ public final class LeaseLockProvider implements LockProvider {
   }
 
   private static Duration ttl(Duration lockAtMostFor) {
-    return lockAtMostFor.compareTo(Timeouts.MIN_TTL) < 0 ? Timeouts.MIN_TTL : lockAtMostFor;
+    return lockAtMostFor.compareTo(Timeouts.MIN_TTL) < 0 ? Timeouts.MIN_TTL : capped(lockAtMostFor);
+  }
+
+  /** ShedLock has no value for "forever", so applications write a century instead. */
+  private static Duration capped(Duration time) {
+    return time.compareTo(Timeouts.MAX_TTL) > 0 ? Timeouts.MAX_TTL : time;
   }
 
   private final class Task {
@@ -120,7 +125,7 @@ public final class LeaseLockProvider implements LockProvider {
         }
         // The server counts the option keep from the grant.
         lease.tenure.keep = lockAtLeastFor.isZero()
-            ? null : lockAtLeastFor.plusNanos(Clock.now() - lease.tenure.requestedAt);
+            ? null : capped(lockAtLeastFor.plusNanos(Clock.now() - lease.tenure.requestedAt));
         handle = new Handle();
         return Optional.of(handle);
       }

@@ -16,6 +16,8 @@ final class Timeouts {
   static final long NEVER = Long.MAX_VALUE / 4;
   /** A shorter TTL would leave too little time for renewals. */
   static final Duration MIN_TTL = Duration.ofSeconds(1);
+  /** The server refuses a longer TTL or keep. */
+  static final Duration MAX_TTL = Duration.ofDays(3653);
   /** The timeouts of a statement that belongs to no lease. */
   static final Timeouts DEFAULT = new Timeouts(Duration.ofMinutes(1), Duration.ZERO, null);
 

@@ -57,9 +57,13 @@ final class LeasesTest extends Fixture {
   }
 
   @Test
-  void ttlOfThousandYearsIsPassedOn() throws Exception {
-    assertTrue(leases.run("years", Duration.ofDays(365_000), lease -> assertEquals(true,
-        sql("SELECT expiry > now() + interval '364999 days' FROM leases WHERE name = 'years'"))));
+  void ttlOrKeepAboveTenYearsIsRefusedBeforeTheJob() throws Exception {
+    assertTrue(leases.run("years", Duration.ofDays(3653), lease -> assertEquals(true,
+        sql("SELECT expiry > now() + interval '3652 days' FROM leases WHERE name = 'years'"))));
+    for (Duration time : List.of(Duration.ofDays(3654), Duration.ofDays(365_000))) {
+      assertEquals("22023", sqlState(() -> leases.run("years", time, NEVER)));
+      assertEquals("22023", sqlState(() -> leases.run("years", OPTIONS.keep(time), NEVER)));
+    }
   }
 
   @Test

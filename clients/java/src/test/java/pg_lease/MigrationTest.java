@@ -69,6 +69,18 @@ class MigrationTest extends Fixture {
   }
 
   @Test
+  void lockOfCenturyGetsLeaseOfTenYears() throws Exception {
+    assertEquals("century", sql(APP, "INSERT INTO shedlock SELECT 'century', now + '100 years',"
+        + " now, 'old' FROM timezone('UTC', now()) AS now RETURNING name"));
+    for (String change : List.of("1 year", "-2 years")) {
+      assertEquals(1, sql(APP,
+          "UPDATE shedlock SET lock_until = lock_until + '" + change + "' WHERE name = 'century'"));
+      assertEquals(true, sql("SELECT expiry - now() BETWEEN '3652 days' AND '3653 days'"
+          + " FROM leases WHERE name = 'century'"));
+    }
+  }
+
+  @Test
   void searchPathOfOldNodeDoesNotMatter() throws Exception {
     assertEquals("path", sql(APP + "&options=-c%20search_path=", "INSERT INTO public.shedlock"
         + " SELECT 'path', now + '1 min', now, 'old' FROM timezone('UTC', now()) AS now"

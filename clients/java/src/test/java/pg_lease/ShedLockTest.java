@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.sql.Connection;
 import java.time.Duration;
 import java.util.Optional;
+import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
@@ -53,6 +54,16 @@ final class ShedLockTest extends Fixture {
     provider.lock(task("kept", 30, 20)).orElseThrow().unlock();
     awaitState("cooling", "kept");
     assertEquals(Optional.empty(), provider.lock(task("kept", 30, 20)));
+  }
+
+  @Test
+  void centuryCountsAsTenYears() throws Exception {
+    Duration century = Duration.ofDays(36_500);
+    provider.expireAtLockAtMostFor()
+        .lock(new LockConfiguration(ClockProvider.now(), "century", century, century)).orElseThrow()
+        .extend(century, century).orElseThrow().unlock();
+    await("SELECT state = 'cooling' AND expiry - acquired_at = '3653 days'"
+        + " FROM leases WHERE name = 'century'");
   }
 
   @Test
