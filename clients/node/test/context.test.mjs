@@ -46,7 +46,7 @@ test("renewals and events belong to no request, and a request's try and release 
   await handle(() => own.run('traced order', () => {}));
   await renewed('traced leader');
   await handle(() => leader.release());
-  assert.deepEqual(requestsOf(spans, /lease_renew|^event/), [undefined]);
+  assert.deepEqual(requestsOf(spans, /lease_renew\w*\(|^event/), [undefined]);
   assert.equal(requestsOf(spans, /lease_(try|release_nowait)\(\$/).filter(Boolean).length, 3);
   assert.deepEqual(lateSpans(spans), []);
 });
@@ -93,7 +93,7 @@ test("a listener on the lease's signal belongs to its own request, unlike the re
     assert.equal(seen, currentRequest());
   }
   await Promise.all(['traced loss', 'other traced loss'].map((name) => handle(() => loseInRequest(name))));
-  assert.deepEqual(requestsOf(spans, /lease_renew|^event/), [undefined]);
+  assert.deepEqual(requestsOf(spans, /lease_renew\w*\(|^event/), [undefined]);
 });
 
 test("close() in a listener on the lease's signal waits for the callback", async (t) => {

@@ -104,7 +104,7 @@ my %scenarios = (
 		my $probe = $s->working('autocommit');
 		$s->wait_until(sub { $probe->has('tick') }, 'it works on');
 		$s->expect($probe->has('refused'), 'refused');
-		$s->expect($s->calls('lease_try') > 0 && $s->logged('lease_fence') == 0, 'the server was not asked');
+		$s->expect($s->calls('lease_try') > 0 && $s->calls('lease_fence') == 0, 'the server was not asked');
 		$s->finish($probe);
 	} ],
 	26 => [ 'a long statement when the lease is lost', 5, sub {
