@@ -60,7 +60,8 @@ END $$;
 SELECT format('ALTER DATABASE %I SET lease.%s = ''%s s''', current_database(), name, ceil(extract(epoch FROM value)))
   FROM (VALUES ('max_ttl', lease_internal.max_ttl(), interval '0'), ('failover_grace', lease_internal.failover_grace(), '30 s'),
                ('recovery_grace', lease_internal.recovery_grace(), '0')) AS s (name, value, default_value)
- WHERE value <> default_value \gexec
+ WHERE value <> default_value
+    OR CASE WHEN name = 'failover_grace' THEN NULLIF(current_setting('lease.' || name, true), '')::interval < value END \gexec
 CREATE TEMP TABLE routine (oid) ON COMMIT DROP AS SELECT lease_internal.public_routines(:'schema')::oid;
 SELECT quote_ident(current_user) AS next_owner \gset
 \ir move/save.sql

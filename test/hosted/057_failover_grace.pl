@@ -37,6 +37,10 @@ for my $value ('00:00:00', '00:01:30', '00:00:30')
 	is(run_script('hosted', 'move-to-hosted') . $node->safe_psql('hosted', $grace), $value, 'and the move back');
 }
 
+$node->safe_psql('hosted', 'ALTER DATABASE hosted SET lease.failover_grace = 0');
+run_script('hosted', $_) for 'move-to-extension', 'move-to-hosted';
+is($node->safe_psql('hosted', $grace), '00:00:30', 'a move keeps the default where the extension would have no period');
+
 $node->safe_psql('hosted', 'DROP FUNCTION lease_internal.failover_grace; DROP SEQUENCE lease_internal.promoted_by');
 like(run_script('hosted', 'lease-hosted', '-U', 'tenant'), qr/WARNING: +function lease_internal.failover_grace\(\) was dropped/, 'the script reports a lost setting');
 
@@ -75,6 +79,15 @@ $node->stop('immediate');
 $node = $standby;
 $node->promote;
 ok(!grants($_, 'after'), "$_ is protected") for 'hosted', 'hosted 1.1', 'hosted 1.9.5', 'extension updated', 'extension 1.9';
+is($node->safe_psql('hosted', <<'SQL'), 'f', 'an overflow of the stack does not pass for a hidden timeline');
+CREATE FUNCTION pg_temp.deepest() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN pg_temp.deepest();
+EXCEPTION WHEN statement_too_complex THEN
+    RETURN lease_try('deep', 'me', '1 h');
+END $$;
+SELECT pg_temp.deepest();
+SQL
 ok(grants($_, 'after'), "$_ grants after a failover") for map { ($_, "${_}_dump") } sort keys %hide;
 
 Lease::Node::unhurt($node);

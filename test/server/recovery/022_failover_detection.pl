@@ -96,6 +96,22 @@ subtest 'a switchover during a period' => sub {
 	isnt($end, '', 'there was one');
 };
 
+subtest 'a timeline that begins with a new segment' => sub {
+	promote('immediate', sub { $node->wait_for_catchup(@_, 'replay', $node->safe_psql('postgres', 'SELECT pg_switch_wal()')) });
+	ok(!grants('extension'), 'it starts a period');
+};
+
+subtest 'an archive recovery that ends without a promotion' => sub {
+	$node->stop('immediate');
+	$node->append_conf('postgresql.conf', "restore_command = 'false'");
+	$node->set_recovery_mode;
+	$node->start;
+	$node->poll_query_until('postgres', 'SELECT NOT pg_is_in_recovery()');
+	my $history = $node->data_dir . '/pg_wal/*.history';
+	utime 0, 0, glob $history;
+	ok(!grants('extension'), 'it starts a period, whose time comes from the WAL');
+};
+
 subtest 'the WAL of the promotion is gone' => sub {
 	promote('immediate');
 	my $segment = $node->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_wal_lsn())');
@@ -139,6 +155,11 @@ subtest 'a late first call' => sub {
 
 	$node->safe_psql('postgres', 'CREATE DATABASE from_idle TEMPLATE idle_template');
 	ok(grants('from_idle'), 'a copy of a template that was idle since the promotion has no period');
+
+	$node->safe_psql('postgres', 'DROP DATABASE from_idle; CREATE DATABASE from_idle TEMPLATE idle_template');
+	$node->safe_psql('from_idle', qq{$attempt; SELECT lease_try('kept', 'me', '1 s'); SELECT lease_try('kept', 'me', '1 s')});
+	is($node->safe_psql('from_idle', q{SELECT count(*) FROM lease_internal.timeline, pg_database AS d WHERE name LIKE '%/' || d.oid AND datname = 'from_idle'}),
+		1, 'a copy records its timeline even if its first call rolls back');
 
 	$node->safe_psql('postgres', 'GRANT pg_read_all_stats TO tenant');
 	$promoted = promote('immediate');
