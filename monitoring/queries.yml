@@ -52,14 +52,13 @@ lease_activity:
     - sessions: {usage: GAUGE, description: "Number of sessions of this kind"}
     - longest_seconds: {usage: GAUGE, description: "Duration of the longest wait or open transaction of this kind, or 0. For a prepared transaction: age of the oldest one in the database"}
 
-# Needs version 1.1 of the extension.
 lease_recovery:
   query: |
     SELECT COALESCE(extract(epoch FROM lease_recovery_end() - clock_timestamp()), 0) AS seconds
   metrics:
     - seconds: {usage: GAUGE, description: "Time until the server grants leases again after a recovery, or 0"}
 
-# Needs version 1.3. The query skips from name to name in the index, and reads only the recent runs of each.
+# The query skips from name to name in the index, and reads only the recent runs of each.
 # The runs of a name do not overlap. So of those that started over an hour ago, only the last can count.
 # "= ANY" and the order by name keep the planner from walking the runs of all names to find those of a rare one.
 lease_run:
