@@ -15,9 +15,18 @@ public:
           claim_(names, options, components_.events.default_log), until_(after(wait)),
           may_wait_(wait > 0s) {}
 
-    // Returns nothing if another owner has the lease, if the run is not due, or after
+    // Like acquire(), but a recovery period delays a job that has no wait.
+    std::shared_ptr<Tenure> acquire_for_job(Run *run) {
+        may_delay_ = !may_wait_;
+        return acquire(run);
+    }
+
+    // Returns whether other machines may have delayed the same job, and are about to wake.
+    bool has_delayed_rivals() const { return may_delay_ && has_met_recovery_; }
+
+    // Returns nothing if the server refuses the lease, if the run is not due, or after
     // Leases::stop().
-    std::shared_ptr<Tenure> acquire(Run *run) {
+    std::shared_ptr<Tenure> acquire(Run *run = nullptr) {
         std::shared_ptr<Tenure> tenure;
         const Finally unless_granted([&] {
             if (tenure)
@@ -26,18 +35,23 @@ public:
             if (may_be_held_)
                 release();
         });
-        if ((run != nullptr && !is_due(*run)) || (may_wait_ && !wait_until_first()))
+        if (run != nullptr && !is_due(*run))
             return nullptr;
+        if (may_wait_ && !wait_until_first()) {
+            warn_of_recovery();
+            return nullptr;
+        }
         if (claim_.keep)
             check_keep();
         if (const auto sent = attempt_until_granted())
             tenure = std::make_shared<Tenure>(std::move(claim_), *sent, components_.events);
+        else
+            warn_of_recovery();
         return {tenure}; // This must be a copy, because unless_granted still reads it.
     }
 
 private:
     bool is_due(Run &run) {
-        run.warn_if_key_is_period(claim_);
         return retry([&] { return run.check(claim_, new_request()); }).is_true();
     }
 
@@ -52,8 +66,14 @@ private:
     // renewal has no effect, because the owner holds nothing yet.
     void check_keep() {
         const auto check = [this](Session &session) {
-            return session.query(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
-                                 attempt_deadline(), &stop_);
+            Response response = session.require(claim_.also_needed, new_request());
+            if (response.is_ok())
+                response = session.query(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
+                                         attempt_deadline(), &stop_);
+            if (response.has_sqlstate({"22"}))
+                response.message +=
+                    " (while checking the option keep, which has the limits of a TTL)";
+            return response;
         };
         retry([&] { return components_.connections.with_session(new_request(), check); });
     }
@@ -64,12 +84,33 @@ private:
             const Response response = retry([this] { return confirmed(attempt_in_order()); });
             if (may_be_held_ && !stop_.is_set())
                 return response.sent;
+            if (may_delay_ && response.recovery_end != 0s && !stop_.is_set()) {
+                delay_until(response.recovery_end);
+                continue;
+            }
             if (stop_.is_set() || now() >= until_)
                 return std::nullopt;
             watch_for_deadlock();
             if (!permit_)
                 permit_.emplace(components_.waits);
         }
+    }
+
+    // Sleeps without a connection. Waiting on the server instead would run a short job on every
+    // machine, one after the other.
+    void delay_until(Instant end) {
+        if (!std::exchange(is_delayed_, true))
+            components_.events.warn(claim_.log, "delay " + claim_.title,
+                                    claim_.title + " is delayed: " + describe_recovery(end));
+        wait_for(-1, end, &stop_);
+    }
+
+    void warn_of_recovery() {
+        if (may_delay_ || stop_.is_set())
+            return;
+        const auto refusal = components_.recovery.refusal(claim_.title);
+        if (refusal && components_.recovery.should_warn())
+            components_.events.warn(claim_.log, "recovery", *refusal);
     }
 
     // Retries a step through an outage until the wait ends. After a lost response it continues for
@@ -138,6 +179,8 @@ private:
             // Cancel an interrupted statement, because a grant after the cleanup would block others
             // until the lease expires.
             const Finally if_interrupted([&] { session.abandon(); });
+            if (Response refusal = session.require(claim_.also_needed, request); !refusal.is_ok())
+                return refusal;
             return may_block && now() < until_ ? wait_on(session) : try_on(session);
         };
         const bool was_in_doubt = std::exchange(may_be_held_, true);
@@ -149,6 +192,10 @@ private:
             claim_.token = response.value;
             claim_.server = response.server;
             warn_of_open_transaction();
+        }
+        if (response.recovery_end != 0s) {
+            has_met_recovery_ = true;
+            components_.recovery.note_end(response.recovery_end);
         }
         may_be_held_ =
             response.is_ok() ? !response.value.empty() : was_in_doubt || response.is_in_doubt();
@@ -174,7 +221,7 @@ private:
         Values values = {claim_.name, claim_.owner, interval(claim_.timeouts.ttl)};
         Response response = session.query(claim_.statements->attempt, values, deadline, &stop_);
         if (!may_wait_ || response.sqlstate != "42501")
-            return response;
+            return with_recovery_end(std::move(response));
         values.emplace_back(interval(0s)); // The role may be allowed to wait, but not to try.
         return session.query(claim_.statements->wait, values, deadline, &stop_);
     }
@@ -241,6 +288,9 @@ private:
     Backoff backoff_{acquire_backoff, max_backoff};
     std::shared_ptr<Nesting::Wait> deadlock_watch_;
     bool has_waited_ = false;
+    bool may_delay_ = false;
+    bool is_delayed_ = false;
+    bool has_met_recovery_ = false; // An attempt came in a recovery period.
     // The lease has been granted, or an attempt is in doubt.
     bool may_be_held_ = false;
 };

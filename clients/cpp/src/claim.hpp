@@ -43,6 +43,8 @@ struct Claim {
         reject_zero_byte(name); // A zero byte would otherwise fail a whole batch.
         if (keep == 0s)
             keep.reset();
+        if (options.once || options.once_per)
+            also_needed = needed_by_runs;
     }
 
     Instant began = now();
@@ -50,6 +52,7 @@ struct Claim {
     bool is_single = names.size() == 1;
     std::string title = title_of(names);
     const Statements *statements = is_single ? &for_one_lease : &for_several_leases;
+    const char *also_needed = is_single ? "{}" : needed_by_several;  // See Session::require().
     std::string name = is_single ? *names.begin() : array_of(names); // This is $1.
     std::string owner = unique_owner();
     std::optional<std::string> token; // It is an array for several leases.

@@ -22,6 +22,7 @@ public:
     Connections connections;
     Batches batches{connections};
     Waits waits;
+    RecoveryPeriod recovery;
     Queue records; // This limits how many statements of runs may wait for a lock.
     Signal closing;
     Clock clock;

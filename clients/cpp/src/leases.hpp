@@ -4,6 +4,7 @@
 #include "acquisition.hpp"
 #include "lease.hpp"
 #include "libstdcxx.hpp"
+#include "pending.hpp"
 
 namespace pg_lease {
 
@@ -18,7 +19,8 @@ public:
     using OnEvent = detail::OnEvent;
 
     // Takes a connection string or URI, as PQconnectdb does. If it is empty, the PG* environment
-    // variables apply. Connections are opened when they are needed.
+    // variables apply. Connections are opened when they are needed. Of several hosts, the library
+    // chooses the primary, unless you set target_session_attrs.
     explicit Leases(std::string connection = "", const Limits &limits = {}, OnEvent on_event = {})
         : shared_(std::make_shared<detail::Shared>(std::move(connection), nullptr, limits,
                                                    std::move(on_event))) {}
@@ -33,7 +35,8 @@ public:
 
     // Acquires the lease, calls `work` while renewing it, and releases it. Returns false without
     // calling `work` if another owner holds the lease. Throws Lost if the lease was lost before
-    // `work` returned.
+    // `work` returned. In the server's recovery period after a failover, a call without a wait
+    // sleeps until that period has ended, or until stop().
     //
     // With once or once_per, it also returns false if the job has succeeded already or has no
     // attempts left. Recording a success is retried while the lease lasts, for up to an hour or
@@ -43,7 +46,7 @@ public:
              const std::function<void(Lease &)> &work) const {
         if (detail::Run::is_requested(options))
             return run_once(names, options, work);
-        std::optional<Lease> lease = try_acquire(names, options);
+        std::optional<Lease> lease = obtain_for_job(open(), names, options, nullptr);
         if (!lease)
             return false;
         work(*lease);
@@ -51,7 +54,16 @@ public:
         return true;
     }
 
-    // Acquires the lease, or returns an empty result if another owner holds it.
+    // If `work` returns a future or a container of futures, run() holds the lease until they are
+    // ready, and throws the first of their exceptions. A coroutine does not compile.
+    template <class Work,
+              class = std::enable_if_t<detail::is_pending<std::invoke_result_t<Work &, Lease &>>>>
+    bool run(const Names &names, const Options &options, Work work) const {
+        return run(names, options,
+                   [&](Lease &lease) { detail::await_result(std::invoke(work, lease)); });
+    }
+
+    // Acquires the lease, or returns an empty result if it is not available.
     [[nodiscard]] OptionalLease try_acquire(const Names &names, const Options &options = {}) const {
         return obtain(names, options, options.wait.value_or(Duration::zero()));
     }
@@ -59,11 +71,13 @@ public:
     // Waits for the lease, even across a server restart. Throws NotAcquired when options.wait runs
     // out, or after stop().
     [[nodiscard]] Lease acquire(const Names &names, const Options &options = {}) const {
+        const auto shared = shared_; // See open().
         auto lease = obtain(names, options, options.wait.value_or(Options::forever));
-        if (!lease)
-            throw NotAcquired("not available: " + detail::title_of(names.all()) +
-                              " (query the view leases to see if it is held)");
-        return std::move(*lease);
+        if (lease)
+            return std::move(*lease);
+        const std::string title = detail::title_of(names.all());
+        throw NotAcquired(shared->components().recovery.refusal(title).value_or(
+            "not available: " + title + " (query the view leases to see if it is held)"));
     }
 
     // Releases all leases of an owner, and returns their names. It does not stop that owner's code.
@@ -108,21 +122,42 @@ private:
             throw Error("the options once and once_per need run(), which records the job's outcome",
                         "22023");
         const auto shared = open();
-        if (const auto tenure = detail::Acquisition(*shared, names, options, wait).acquire(nullptr))
+        if (const auto tenure = detail::Acquisition(*shared, names, options, wait).acquire())
             return Lease(shared, tenure);
         return std::nullopt;
+    }
+
+    // After a recovery period, this holds the lease until the other machines have been refused.
+    static std::optional<Lease> obtain_for_job(const std::shared_ptr<detail::Shared> &shared,
+                                               const Names &names, const Options &options,
+                                               detail::Run *job) {
+        using namespace detail;
+        Acquisition acquisition(*shared, names, options, options.wait.value_or(Duration::zero()));
+        const auto tenure = acquisition.acquire_for_job(job);
+        if (!tenure)
+            return std::nullopt;
+        Lease lease(shared, tenure);
+        if (acquisition.has_delayed_rivals()) {
+            const auto keep = std::exchange(lease.scope_->keep, std::nullopt);
+            wait_for(-1, after(tenure->claim.timeouts.delayed_start_pause()), &shared->stop);
+            if (shared->stop.is_set())
+                return std::nullopt;
+            lease.check();
+            lease.scope_->keep = keep;
+        }
+        return lease;
     }
 
     bool run_once(const Names &names, const Options &options,
                   const std::function<void(Lease &)> &work) const {
         const auto shared = open();
         detail::Run job(shared->components(), names, options);
-        const Duration wait = options.wait.value_or(Duration::zero());
-        const auto tenure = detail::Acquisition(*shared, names, options, wait).acquire(&job);
-        if (!tenure)
+        std::optional<Lease> held = obtain_for_job(shared, names, options, &job);
+        if (!held)
             return false;
-        Lease lease(shared, tenure);
+        Lease &lease = *held;
         detail::Scope &scope = *lease.scope_;
+        const auto tenure = scope.tenure;
         scope.keep.reset();
         scope.run_key = *job.key;
         scope.run_attempt = job.start(*tenure);

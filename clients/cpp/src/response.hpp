@@ -34,6 +34,7 @@ struct Response {
     std::vector<std::string> cells = {}; // These are all values, row by row.
     Instant sent = 0s;
     std::shared_ptr<const Server> server = nullptr; // This describes the server that responded.
+    Instant recovery_end = 0s; // It is zero unless an attempt came in a recovery period.
 
     bool is_ok() const { return kind == Kind::ok; }
     bool is_missing() const { return kind == Kind::missing; }

@@ -4,6 +4,7 @@
 
 #include "response.hpp"
 
+#include <cstdlib>
 #include <map>
 
 namespace pg_lease::detail {
@@ -81,7 +82,7 @@ private:
             throw Error(
                 "invalid connection URI: check its syntax, and percent-encode special characters");
         PQconninfoFree(parsed);
-        const std::map<std::string, std::string> defaults = {
+        std::map<std::string, std::string> defaults = {
             {"fallback_application_name", "pg_lease"},
             {"client_encoding", "UTF8"},
             {"connect_timeout", std::to_string(timeout.count())},
@@ -89,7 +90,11 @@ private:
             {"keepalives_interval", std::to_string(keepalive_interval.count())},
             {"keepalives_count", "3"},
             {"tcp_user_timeout", std::to_string(tcp_user_timeout.count())}};
-        const std::set<std::string> given = given_keywords();
+        std::map<std::string, std::string> given = given_settings();
+        if (accepts_any_of_several_hosts(given)) {
+            defaults["target_session_attrs"] = "read-write";
+            given.erase("target_session_attrs");
+        }
         std::vector<const char *> keywords;
         std::vector<const char *> values;
         for (const auto &[keyword, value] : defaults) {
@@ -101,17 +106,25 @@ private:
         return PQconnectdbParams(keywords.data(), values.data(), 1);
     }
 
-    // Returns the keywords that the application has set. libpq reads a service file only when it
+    // libpq shows its default, "any", like a choice of the application. Such a choice still wins if
+    // it is in the connection string or the environment.
+    static bool accepts_any_of_several_hosts(std::map<std::string, std::string> given) {
+        return (given["host"] + given["hostaddr"]).find(',') != std::string::npos &&
+               given["target_session_attrs"] == "any" &&
+               std::getenv("PGTARGETSESSIONATTRS") == nullptr; // NOLINT(concurrency-mt-unsafe)
+    }
+
+    // Returns the settings that have a value. libpq reads a service file only when it
     // connects, so this starts a connection whose invalid sslmode fails before any network access.
-    std::set<std::string> given_keywords() const {
+    std::map<std::string, std::string> given_settings() const {
         const char *const keywords[] = {"dbname", "sslmode", nullptr};
         const char *const values[] = {settings_.c_str(), "invalid", nullptr};
         const Connection refused(PQconnectStartParams(keywords, values, 1), PQfinish);
         const std::shared_ptr<PQconninfoOption> options(PQconninfo(refused.get()), PQconninfoFree);
-        std::set<std::string> given;
+        std::map<std::string, std::string> given;
         for (const auto *each = options.get(); each != nullptr && each->keyword != nullptr; each++)
             if (each->val != nullptr)
-                given.insert(each->keyword);
+                given.emplace(each->keyword, each->val);
         return given;
     }
 

@@ -115,3 +115,44 @@ BOOST_AUTO_TEST_CASE(a_transaction_of_the_connect_function_is_reported_but_not_c
     BOOST_CHECK_EQUAL(Database().sql("SELECT count(*) FROM fixtures"), "0");
     BOOST_CHECK(log.find("open transaction") != std::string::npos);
 }
+
+BOOST_AUTO_TEST_CASE(a_returned_future_finishes_under_the_lease_and_decides_the_outcome) {
+    const Leases leases;
+    pg_lease::Options options;
+    options.once = "key";
+    options.attempts = 3;
+    const auto fail = [] { throw std::logic_error("it failed"); };
+    std::string states;
+    const auto look = [&] { states += column("state", "job") + " "; };
+    BOOST_CHECK(throws<std::logic_error>("it failed", [&] {
+        leases.run("job", options, [&](Lease &) { return std::async(std::launch::async, fail); });
+    }));
+    BOOST_CHECK(throws<std::logic_error>("it failed", [&] {
+        leases.run("job", options, [&](Lease &) {
+            return std::array{std::async(std::launch::deferred, fail),
+                              std::async(std::launch::deferred, look)};
+        });
+    }));
+    BOOST_CHECK(leases.run(
+        "job", options, [&](auto &) { return std::async(std::launch::deferred, look).share(); }));
+    BOOST_CHECK(leases.run("job", 30s, [](Lease &) { return std::future<int>(); }));
+    BOOST_CHECK(leases.run("job", 30s, [](Lease &) { return std::vector{1}; }));
+    BOOST_CHECK_EQUAL(states, "held held ");
+    BOOST_CHECK_EQUAL(
+        Database().sql("SELECT string_agg(state, ' ' ORDER BY attempt) FROM lease_runs"),
+        "failed failed succeeded");
+}
+
+BOOST_AUTO_TEST_CASE(a_job_whose_thread_is_cancelled_is_no_success) {
+    const Leases leases;
+    pg_lease::Options options;
+    options.once = "key";
+    std::thread([&] {
+        leases.run("job", options, [](Lease &) {
+            pthread_cancel(pthread_self());
+            pthread_testcancel();
+        });
+    }).join();
+    BOOST_CHECK_EQUAL(Database().sql("SELECT state FROM lease_runs"), "failed");
+    BOOST_CHECK_EQUAL(column("state", "job"), "free");
+}

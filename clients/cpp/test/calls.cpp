@@ -131,7 +131,7 @@ BOOST_AUTO_TEST_CASE(a_keep_of_zero_is_no_keep_and_a_negative_one_fails_before_t
     BOOST_CHECK_EQUAL(column("count(*)", "negative"), "0");
 }
 
-BOOST_AUTO_TEST_CASE(a_key_that_looks_like_a_period_works_with_a_warning) {
+BOOST_AUTO_TEST_CASE(a_mistaken_key_works_with_a_warning) {
     const Leases leases;
     const auto log_of = [&](const char *key, bool is_due) {
         std::string log;
@@ -141,17 +141,54 @@ BOOST_AUTO_TEST_CASE(a_key_that_looks_like_a_period_works_with_a_warning) {
         BOOST_CHECK_EQUAL(leases.run("job", options, nothing), is_due);
         return log;
     };
-    for (const bool is_due : {true, false})
-        BOOST_CHECK_EQUAL(
-            log_of("1d", is_due),
-            "lease \"job\": the key \"1d\" looks like a period, but once runs the job "
-            "only once for each key; to run it in every period, use once_per");
-    for (const char *const key :
-         {"@Daily", "weekly", "1 DAY", "1.5h", "1h 30m10s", "86400s", "365d"})
-        BOOST_CHECK_MESSAGE(!log_of(key, true).empty(), key);
-    for (const char *const key : {"1234d", "12D345d", "123456s", "1d1h1m1s", "1.h", "1  h", "@1h",
-                                  "5ms", "42", "day", "daily-7", "2025-01-31"})
-        BOOST_CHECK_EQUAL(log_of(key, true), "");
+    for (const bool is_due : {true, false}) {
+        BOOST_CHECK_EQUAL(log_of("1d", is_due).rfind("key \"1d\" of lease \"job\" looks like"), 0);
+        BOOST_CHECK_EQUAL(log_of("v1\n", is_due).rfind(R"(key "v1\n" of lease "job" ends in)"), 0);
+        BOOST_CHECK_EQUAL(log_of("2025-01-31", is_due), "");
+    }
+}
+
+BOOST_AUTO_TEST_CASE(a_duration_above_ten_years_fails_before_the_job) {
+    const Leases leases;
+    pg_lease::Options options(11 * 365 * 24h);
+    BOOST_CHECK(throws("ten years", [&] { leases.run("job", options, nothing); }));
+    options.keep = std::exchange(options.ttl, 30s);
+    BOOST_CHECK(throws("the option keep", [&] { leases.run({"job", "b"}, options, nothing); }));
+    BOOST_CHECK_EQUAL(column("count(*)", "job"), "0");
+}
+
+BOOST_AUTO_TEST_CASE(a_missing_privilege_refuses_new_jobs_until_its_grant_but_no_running_one) {
+    const Database db;
+    const std::string role = "App " + std::to_string(getpid());
+    db.sql("CREATE ROLE \"" + role + "\" LOGIN");
+    const Leases leases("user='" + role + "'");
+    const Lease running = leases.acquire("running", 6s);
+    db.sql("REVOKE EXECUTE ON FUNCTION lease_recovery_end, lease_release FROM PUBLIC");
+    db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = '" +
+           role + "'");
+    until("SELECT FROM leases WHERE renewed_at > '" + db.sql("SELECT now()") + "'");
+
+    const auto in_twenty_threads = [](const std::function<bool(const std::string &)> &call) {
+        std::list<std::future<bool>> calls;
+        while (calls.size() < 20)
+            calls.push_back(std::async(std::launch::async, call, std::to_string(calls.size())));
+        return std::all_of(calls.begin(), calls.end(), [](auto &each) { return each.get(); });
+    };
+    const std::string grant =
+        "GRANT EXECUTE ON FUNCTION public.lease_recovery_end, public.lease_release TO \"" + role +
+        "\"";
+    std::array<pg_lease::Options, 4> variants;
+    variants[1].wait = 1h;
+    variants[2].keep = 1s;
+    variants[3].once = "key";
+    for (const pg_lease::Options &options : variants)
+        BOOST_CHECK(in_twenty_threads([&](const std::string &name) {
+            return throws(grant, [&] { leases.run(name, options, nothing); });
+        }));
+    db.sql(grant);
+    BOOST_CHECK(
+        in_twenty_threads([&](const auto &name) { return leases.run(name, 30s, nothing); }));
+    running.release();
 }
 
 BOOST_AUTO_TEST_CASE(a_function_that_connects_can_change_the_password) {

@@ -222,6 +222,7 @@ BOOST_AUTO_TEST_CASE(an_attempt_that_was_sent_just_before_the_release_of_its_nam
     const Relay relay(2ms);
     const Leases leases = overlapping_leases(relay);
     Lease lease = leases.acquire("report", 1h);
-    relay.pause_at("SELECT 0", [&] { lease.release(); }); // This is the refusal's command tag.
+    const std::string two_nulls(8, '\xff'); // This is the row of a refusal.
+    relay.pause_at(std::string("\0\2", 2) + two_nulls, [&] { lease.release(); });
     BOOST_CHECK(leases.run("report", 1h, nothing));
 }
