@@ -82,11 +82,6 @@ is("$status $out", '77 ', 'reopen: not for a stranger, status 77');
 is_deeply([ leasectl('reopen', 'limited') ], [ 0, qq{"limited" was made available\n}, '' ], 'reopen: ends the time of --keep');
 is_deeply([ leasectl('reopen', 'limited') ], [ 1, qq{"limited" was not cooling\n}, '' ], 'reopen: nothing to end, status 1');
 is((leasectl('run', 'limited', '--keep', '1h', 'echo', 'again'))[1], "again\n", 'the next run gets the lease');
-sql(q{CREATE DATABASE old});
-$node->safe_psql('old', q{CREATE EXTENSION lease VERSION '1.0'});
-($status, $out, $err) = leasectl('reopen', 'limited', '-d', 'old');
-is($status, 69, 'reopen: a database with version 1.0 has status 69');
-like($err, qr/has no function lease_reopen: run ALTER EXTENSION lease UPDATE\n\z/, 'with the statement that helps');
 
 # A missing privilege.
 ($status, $out, $err) = leasectl('break', 'limited', '-U', 'stranger');

@@ -1,13 +1,12 @@
-# leasectl on servers that cannot load the extension. A script has created the functions there, and search_path leads to
-# them.
+# leasectl on servers that cannot load the extension. The hosted script has created the functions there.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Ctl;
+use Lease::Hosted;
 use Lease::Node;
-use Lease::Unlocked;
 use Test::More;
 
 my $node = Lease::Node::make('hosted');
@@ -17,16 +16,17 @@ sub leasectl { return Lease::Ctl::run($node, @_, { PGDATABASE => 'hosted' }) }
 sub sql { return $node->safe_psql('hosted', $_[0]) }
 
 $node->safe_psql('postgres', 'CREATE DATABASE hosted');
-Lease::Unlocked::create($node, 'hosted', $schema);
 my ($status, $out, $err) = leasectl('run', 'job', 'true');
-is($status, 69, 'no function in search_path: status 69');
+is($status, 69, 'no function: status 69');
 like($err, qr/the extension lease is not installed in database "hosted": run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL$/, 'with the reason');
 
-sql(qq{ALTER DATABASE hosted SET search_path = other, $schema});
-is_deeply([ leasectl('run', 'job', 'sh', '-c', 'echo "$LEASE_TOKEN"') ], [ 0, "1\n", '' ], 'a function in search_path: run takes the lease');
-is(sql(qq{SELECT token, owner FROM $schema.dist_lock}), '1|', 'and releases it');
+sql("CREATE SCHEMA $schema");
+is(Lease::Hosted::script($node, 'hosted', 'lease-hosted', '-qc', "SET search_path = $schema", '-c', 'SET client_connection_check_interval = 1000'), '', 'the script installs');
+is_deeply([ leasectl('run', 'job', 'true') ], [ 0, '', '' ], 'run takes the lease, although search_path does not lead to it');
+is(sql(qq{SELECT state, last_end FROM $schema.leases}), 'free|released', 'and releases it');
 
-# An older script may lack a function or view.
+# A tool may have dropped a function or view.
+sql("DROP PROCEDURE $schema.lease_acquire CASCADE; DROP FUNCTION $schema.lease_reopen; DROP VIEW $schema.lease_waiters CASCADE");
 for my $case ([ 'no function lease_acquire', 'run', 'job', '--wait', '1s', 'true' ], [ 'no function lease_reopen', 'reopen', 'job' ], [ 'no view lease_waiters', 'waiters' ])
 {
 	my ($missing, @args) = @$case;
@@ -37,7 +37,7 @@ for my $case ([ 'no function lease_acquire', 'run', 'job', '--wait', '1s', 'true
 
 # A missing privilege.
 sql(qq{CREATE ROLE stranger LOGIN; GRANT USAGE ON SCHEMA $schema TO stranger; REVOKE EXECUTE ON FUNCTION $schema.lease_try FROM PUBLIC});
-like((leasectl('run', 'job', '-U', 'stranger', 'true'))[2], qr/: GRANT EXECUTE ON ROUTINE "Odd 'n' ""schema"\.lease_try TO stranger$/m, 'the GRANT that helps');
+like((leasectl('run', 'job', '-U', 'stranger', 'true'))[2], qr/: CALL lease_internal\.admit\('stranger'\)$/m, 'the statement that helps');
 
 # The extension has precedence.
 sql('CREATE SCHEMA lease; CREATE EXTENSION lease SCHEMA lease');

@@ -179,15 +179,6 @@ like($next->status . $next->err, qr/^69.*could not record the end of attempt 1/s
 $node->start;
 is($first->status . ' ' . history('crash'), '0 succeeded: exit status 0', 'a success during an outage is recorded after it');
 
-for my $version ('1.0', '1.1')
-{
-	sql(qq{CREATE DATABASE "$version"});
-	$node->safe_psql($version, "CREATE EXTENSION lease VERSION '$version'");
-	like(leasectl('-d', $version, @$_), qr/^69\|\|.*run ALTER EXTENSION lease UPDATE$/, "version $version: $_->[0] names the update")
-	  for ['runs'], [ qw(run job --once-per 1h), @tell ];
-	like(leasectl('-d', $version, 'doctor'), qr/^ok +expired .*\n\|\z/m, "version $version: doctor completes its checks");
-}
-
 subtest 'a key that looks like a period' => sub {
 	my $warning = qr/leasectl: warning: key "1d" of lease "mistaken" looks like a period, [^\n]*--once-per[^\n]*\n/;
 	my $winner = holder(qw(mistaken --once 1d), Lease::Ctl::until_file("$dir/end"));

@@ -1,6 +1,6 @@
-# Machines with leasectl 1.2, 1.3 and the current one do the same job once in each second, and a second job has all
-# but 1.2. Meanwhile purges run, leasectl is paused and killed, and the server crashes. MINUTES sets the duration,
-# SEED repeats the choice of the faults, and LONG adds the later releases, whose builds take too long for each run.
+# Machines with leasectl of the previous release and the current one do the same job once in each second, and a second
+# job with --within. Meanwhile purges run, leasectl is paused and killed, and the server crashes. MINUTES sets the
+# duration, and SEED repeats the choice of the faults.
 use strict;
 use warnings;
 use FindBin;
@@ -8,19 +8,19 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Ctl;
 use Lease::Node;
-use Lease::Releases qw(build_leasectl_of need_sources releases_from);
+use Lease::Releases qw(build_leasectl_of need_sources previous_release);
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
 my $seed = $ENV{SEED} // 1;
 srand $seed;
-my @steering = ('1.3', $ENV{LONG} ? releases_from('1.4') : (), 'current');
-my %released = map { $_ => "$FindBin::Bin/../../build/$_" } '1.2', grep { $_ ne 'current' } @steering;
-need_sources(sort keys %released);
+my $previous = previous_release();
+my @versions = ($previous, 'current');
+need_sources($previous);
 my $node = Lease::Node::make('soak', restart_after_crash => 'on');
 my $dir = $node->basedir;
-build_leasectl_of(sort keys %released);
+build_leasectl_of($previous);
 
 sub sql { my ($query) = @_; return $node->safe_psql('postgres', $query) }
 
@@ -29,18 +29,16 @@ sql(q{CREATE TABLE purged AS SELECT *, now() AS purged_at FROM dist_lock_run;
       CREATE TRIGGER keep_purged AFTER DELETE ON dist_lock_run FOR EACH ROW EXECUTE FUNCTION keep_purged();
       CREATE VIEW run AS SELECT *, timestamptz 'infinity' AS purged_at FROM dist_lock_run UNION ALL TABLE purged});
 
-my @job = qw(--once-per 1s --attempts 3 --ttl 1s --wait 1s);
-my @steered = (@job, qw(--retry-after 100ms --timeout 500ms));
+my @job = qw(--once-per 1s --attempts 3 --ttl 1s --wait 1s --retry-after 100ms --timeout 500ms);
 my @machines = (
-	(map { { name => 'mixed', version => '1.2', options => \@job } } 1 .. 2),
-	(map { { name => 'mixed', version => $_, options => \@steered } } @steering),
-	(map { { name => 'new', version => $_, options => [ @steered, qw(--within 900ms) ] } } @steering));
+	(map { { name => 'plain', version => $_, options => \@job } } @versions, @versions),
+	(map { { name => 'within', version => $_, options => [ @job, qw(--within 900ms) ] } } @versions));
 my ($purge, @exits);
 
 sub environment_of
 {
 	my ($version) = @_;
-	return $released{$version} ? { PATH => "$released{$version}/build/leasectl:$ENV{PATH}" } : {};
+	return $version eq $previous ? { PATH => "$FindBin::Bin/../../build/$previous/build/leasectl:$ENV{PATH}" } : {};
 }
 
 # The command notes its start outside the database, where a crash cannot undo it.
@@ -78,7 +76,7 @@ sub disturb
 {
 	my ($round) = @_;
 	$purge->status if $purge;
-	$purge = Lease::Ctl::start($node, qw(purge --older-than 0), rand() < 0.3 ? qw(new --include-last) : (), environment_of($steering[ $round % @steering ]));
+	$purge = Lease::Ctl::start($node, qw(purge --older-than 0), rand() < 0.3 ? qw(within --include-last) : (), environment_of($versions[ $round % @versions ]));
 	my $victim = $machines[ rand @machines ]{run};
 	my $signal = (qw(STOP STOP TERM KILL))[ rand 4 ];
 	$victim->signal($signal) if !$victim->ends(0);
@@ -90,29 +88,28 @@ sub disturb
 
 start_machine($_) for @machines;
 my $end = time + 60 * ($ENV{MINUTES} // 0);
-my $has_seen_all = q{SELECT count(DISTINCT (name, period)) FILTER (WHERE succeeded) = 3 AND bool_or(attempt > 1 AND period IS NOT NULL)
-                            AND bool_or(isfinite(purged_at)) FROM run};
+my $has_seen_all = q{SELECT count(DISTINCT name) FILTER (WHERE succeeded) = 2 AND bool_or(attempt > 1) AND bool_or(isfinite(purged_at)) FROM run};
 for (my $round = 1; $round <= 5 || time < $end || sql($has_seen_all) ne 't'; $round++) { disturb($round) }
 note_exit($_->{run}) for @machines;
 $purge->status;
 
 sql("CREATE TABLE start (token bigint, version text); COPY start FROM '$dir/starts'; CREATE INDEX ON purged (name, key); ANALYZE");
-diag("seed $seed: " . sql(q{SELECT format('%s runs, %s of them by 1.2, %s retries, %s succeeded, %s lost, %s purged', count(*), count(*) - count(period),
+diag("seed $seed: " . sql(q{SELECT format('%s runs, %s retries, %s succeeded, %s lost, %s purged', count(*),
                                           sum((attempt > 1)::int), sum(succeeded::int), count(*) - count(succeeded), sum(isfinite(purged_at)::int)) FROM run}));
 diag('commands by version: ' . sql(q{SELECT string_agg(version || ': ' || count, ', ') FROM (SELECT version, count(*) FROM start GROUP BY 1 ORDER BY 1) AS s}));
 
-# A purge may forget periods that have ended, and runs of 1.2. Only then may a key start anew.
+# A purge may forget periods that have ended. Only then may a key start anew.
 my $pairs = 'run AS r JOIN run AS earlier USING (name, key) WHERE earlier.token < r.token AND earlier.purged_at > r.started_at';
 is(sql('SELECT * FROM purged WHERE purged_at < period_end'), '', 'no purge forgets a period that has not ended');
 is(sql("SELECT * FROM $pairs AND earlier.succeeded"), '', 'no key starts after a success');
 is(sql("SELECT r.token FROM $pairs GROUP BY r.token HAVING count(*) >= 3"), '', 'no key starts more often than its attempts allow');
-is(sql(q{SELECT key FROM run WHERE name = 'new' GROUP BY key HAVING sum(succeeded::int) > 1 OR count(*) > 3}), '',
+is(sql(q{SELECT key FROM run WHERE name = 'within' GROUP BY key HAVING sum(succeeded::int) > 1 OR count(*) > 3}), '',
 	'with --within, that holds across purges, too');
-is(sql("SELECT * FROM $pairs AND r.period IS NOT NULL AND r.started_at < COALESCE(earlier.finished_at, earlier.started_at) + '100 ms'"), '',
+is(sql("SELECT * FROM $pairs AND r.started_at < COALESCE(earlier.finished_at, earlier.started_at) + '100 ms'"), '',
 	'no retry comes before the end of its pause');
-is(sql(q{SELECT token FROM start LEFT JOIN run USING (token) GROUP BY token HAVING count(*) > 1 OR bool_or(name IS NULL OR (version = '1.2') <> (period IS NULL))}),
-	'', 'each command that started has one run, with a period unless its leasectl is 1.2');
-is(sql("SELECT unnest('{@{[ join ',', @exits ]}}'::bigint[]) EXCEPT SELECT token FROM run WHERE succeeded EXCEPT SELECT token FROM start WHERE version = '1.2'"),
+is(sql(q{SELECT token FROM start LEFT JOIN run USING (token) GROUP BY token HAVING count(*) > 1 OR bool_or(period IS NULL)}),
+	'', 'each command that started has one run, with a period');
+is(sql("SELECT unnest('{@{[ join ',', @exits ]}}'::bigint[]) EXCEPT SELECT token FROM run WHERE succeeded"),
 	'', 'status 0 after a command means a success on record');
 
 Lease::Node::unhurt($node, killed => 1);

@@ -44,6 +44,7 @@ struct View {
     std::string of_name; // the end of the query for the name $1
     std::string of_all;  // the same for all names
     std::vector<Column> columns;
+    Needs needs = Needs::supported_version;
 };
 
 // Returns times in ISO 8601, as to_json() does, and intervals in seconds. The view of version 1.0
@@ -80,7 +81,8 @@ const View leases = {
      {"last_owner", Kind::text, Shown::in_json},
      {"last_end", Kind::text, Shown::in_json},
      {"age", Kind::seconds, Shown::in_table}, // time since the start of the last tenure
-     {"note", Kind::text, Shown::if_set, Fit::cut_first}}};
+     {"note", Kind::text, Shown::if_set, Fit::cut_first}},
+    Needs::any_version};
 
 const View waiters = {
     "lease_waiters,lease_activity",
@@ -98,18 +100,15 @@ const View waiters = {
      {"since", Kind::text, Shown::in_json},
      {"seconds", Kind::seconds}}};
 
-// The view of version 1.2 can have an infinite end, and a detail of any length.
 const View runs = {objects_of_runs,
                    "SELECT name, key, attempt, state, token,"
                    " pg_catalog.to_json(started_at) OPERATOR(pg_catalog.#>>) '{}',"
-                   " pg_catalog.to_json(ended_at) OPERATOR(pg_catalog.#>>) '{}',"
+                   " pg_catalog.to_json(finished_at) OPERATOR(pg_catalog.#>>) '{}',"
                    " pg_catalog.to_char(started_at, 'YYYY-MM-DD HH24:MI:SSOF'),"
                    " (EXTRACT(epoch FROM CASE WHEN state OPERATOR(pg_catalog.=) 'running'"
-                   "  THEN pg_catalog.clock_timestamp() ELSE ended_at END)"
+                   "  THEN pg_catalog.clock_timestamp() ELSE finished_at END)"
                    "  OPERATOR(pg_catalog.-) EXTRACT(epoch FROM started_at))::pg_catalog.float8,"
-                   " owner, pg_catalog.left(detail, 1000) FROM @.lease_runs,"
-                   " LATERAL (SELECT CASE WHEN pg_catalog.isfinite(finished_at) THEN finished_at "
-                   "END) AS e (ended_at)",
+                   " owner, detail FROM @.lease_runs",
                    newest_runs_of_name,
                    " ORDER BY started_at DESC, token DESC",
                    {{"name", Kind::text, Shown::always, Fit::cut_last},
@@ -144,7 +143,7 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
     const std::vector<Value> name(line.operands.begin(), line.operands.end());
     const std::string sql = view.select + (name.empty() ? view.of_all : view.of_name) +
                             (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
-    Client client(connection);
+    Client client(connection, view.needs);
     client.connect();
     Reader reader(client);
     const auto read_rows = [&](Usec deadline) {

@@ -3,6 +3,7 @@
 #include "leasectl/db/explain.hpp"
 #include "leasectl/db/outage.hpp"
 #include "leasectl/db/password.hpp"
+#include "leasectl/db/requirements.hpp"
 #include "leasectl/text/log.hpp"
 
 #include <algorithm>
@@ -14,8 +15,9 @@ RequestError::RequestError(const Response &response)
               response.sqlstate == insufficient_privilege ? response.with_hint() : response.error),
       is_final(is_final_error(response.sqlstate)) {}
 
-Client::Client(ConnectionOptions &options, bool needs_functions)
-    : options_(options), session_(options, response_timeout, needs_functions) {
+Client::Client(ConnectionOptions &options, Needs needs)
+    : options_(options), needs_(needs),
+      session_(options, response_timeout, needs != Needs::nothing) {
     default_connect_timeout(connect_timeout);
     if (options_.ask_first && !options_.password)
         ask_password(options_);
@@ -32,9 +34,11 @@ void Client::connect() {
             session_.open();
         }
         if (is_connected())
-            return;
+            break;
         poller_.wait({session_.poll_fd()}, session_.deadline());
     }
+    if (needs_ == Needs::supported_version)
+        require_supported_version(session_);
 }
 
 Response Client::exec(const std::string &sql, const std::vector<Value> &parameters, Usec deadline,

@@ -15,14 +15,17 @@ struct RequestError : Failure {
     bool is_final; // the same request would fail again
 };
 
+// What a command needs of the lease functions. Operators can inspect any database.
+enum class Needs { nothing, any_version, supported_version };
+
 class Client {
 public:
-    explicit Client(ConnectionOptions &options, bool needs_functions = true);
+    explicit Client(ConnectionOptions &options, Needs needs = Needs::supported_version);
 
     // After this call, TERM, INT, HUP and QUIT cancel the current statement and make leasectl exit.
     void cancel_by_signals() { signals_.emplace(); }
 
-    // Both throw RequestError, which has the exit status.
+    // Both throw RequestError, which has the exit status, or Failure if the database is too old.
     void connect(); // does nothing if the session is open
     std::vector<Row> query(const std::string &sql, const std::vector<Value> &parameters = {},
                            Usec deadline = never);
@@ -47,6 +50,7 @@ private:
     void handle_signals();
 
     ConnectionOptions &options_;
+    Needs needs_;
     Session session_;
     Poller poller_;
     std::optional<Signals> signals_;

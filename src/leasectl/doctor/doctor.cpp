@@ -34,7 +34,7 @@ int report(const CommandLine &line, const std::vector<Row> &findings) {
 
 int examine(const CommandLine &line, ConnectionOptions &connection) {
     connection.only_reads = true;
-    Client client(connection, false);
+    Client client(connection, Needs::nothing);
     client.connect();
     return client.with_grant_hints(objects_of_leases + ",lease_waiters", [&] {
         Examination examination(client);
@@ -45,7 +45,7 @@ int examine(const CommandLine &line, ConnectionOptions &connection) {
 
 int test_conformance(const CommandLine &line, ConnectionOptions &connection, unsigned seed) {
     connection.quiet = true;
-    Client client(connection);
+    Client client(connection, Needs::any_version);
     client.connect();
     return client.with_grant_hints(
         "lease_try,lease_try_all,lease_token,lease_renew,lease_release,lease_fence",

@@ -35,7 +35,7 @@ private:
     bool request_start();
     bool confirm_tenure();
     void forget_tenure();
-    void connect() { requests_.connect(may_be_held_); }
+    void connect();
     Failure conflict(const std::string &reason) const;
 
     const RunOptions &options_;

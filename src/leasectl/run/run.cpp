@@ -20,15 +20,14 @@ void log_grant(const Tenure &tenure, const Attempt &attempt) {
 
 // Returns the functions and views that the run uses, also through other functions.
 std::string objects_for(const RunOptions &options) {
-    std::string objects = "lease_renew,lease_release,lease_try";
+    std::string objects = "lease_renew,lease_release,lease_try,lease_recovery_end";
     objects += options.names.size() > 1 ? ",lease_try_all,lease_acquire_all"
                                         : ",lease_token,lease_acquire";
     if (options.note)
         objects += ",lease_set_note";
     if (options.once)
-        objects += ",lease_period,lease_run_due,lease_run_check,lease_run_start,"
-                   "lease_run_start_per,lease_run_finish,lease_fence,lease_token,dist_lock_add_run,"
-                   "dist_lock_check_run,dist_lock_start_run,dist_lock_prepare_write,"
+        objects += ",lease_period,lease_run_check,lease_run_start_per,lease_run_finish,lease_fence,"
+                   "lease_token,dist_lock_check_run,dist_lock_start_run,dist_lock_prepare_write,"
                    "dist_lock_is_related,dist_lock_period_of,dist_lock_overdue,dist_lock_overlap,"
                    "dist_lock_new_run,dist_lock_held_run," +
                    objects_of_runs;

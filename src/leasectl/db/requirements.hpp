@@ -1,0 +1,16 @@
+// Refuses a database or a role with which a command would fail halfway. The checks use what the
+// session has learned while connecting, so they send no request.
+#pragma once
+
+#include "leasectl/db/session.hpp"
+
+#include <string>
+#include <vector>
+
+namespace leasectl {
+
+// Both throw Failure.
+void require_supported_version(const Session &session);
+void require_privileges(const Session &session, const std::vector<std::string> &objects);
+
+} // namespace leasectl
