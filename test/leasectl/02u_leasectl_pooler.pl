@@ -119,7 +119,8 @@ subtest 'the command of a leader' => sub {
 	my @node = ('sh', '-c', "cd '$dir' || exit\ntrap 'kill \$!; wait \$!' TERM\n$command & wait \$!", \%pooled);
 	my $leader = Lease::Ctl::start_program($node, @node);
 	$leader->prints(qr/^\d+$/) or die $leader->err;
-	my @standbys = map { Lease::Ctl::start_program($node, @node) } 1 .. 3;
+	my @standbys = map { Lease::Ctl::start_program($node, @node) } 1, 2;
+	push @standbys, Lease::Ctl::start_program($node, map { ref ? $_ : s/ -- / --note address -- /r } @node);
 	await_waiters('leader', 3);
 	leader_stays('with three standbys');
 	is(join('', map { $_->out } @standbys), '', 'no standby has started its command');
