@@ -10,12 +10,8 @@ namespace leasectl {
 // Reports who holds the leases, or when their cooling time ends.
 void explain_conflict(Session &session, const std::vector<std::string> &names);
 
-// The time after a recovery in which the server grants no leases.
-struct RecoveryPeriod {
-    Usec left;
-    std::string message;
-};
-std::optional<RecoveryPeriod> find_recovery_period(Session &session);
+// Returns a message about the recovery period, if one is in force.
+std::optional<std::string> find_recovery_period(Session &session);
 
 // Reports the GRANT statements that the role needs to use these functions and views. Commas
 // separate their names.

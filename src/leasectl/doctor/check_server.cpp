@@ -183,9 +183,9 @@ void Examination::durability() {
 
 void Examination::recovery() {
     const char *check = "recovery";
-    const std::optional<RecoveryPeriod> period = find_recovery_period(client_.session());
+    const std::optional<std::string> period = find_recovery_period(client_.session());
     if (period)
-        warn(check, period->message + "; wait until then");
+        warn(check, *period + "; wait until then");
     else
         ok(check, "leases are granted");
 }

@@ -112,8 +112,8 @@ void Conformance::clean_up() {
 std::vector<Row> check_promises(ConnectionOptions &options, Client &client, unsigned seed) {
     // Behind a table lock, every test would time out and report its guarantee as broken.
     Reader(client).exec_or_give_up({"SELECT FROM @.leases LIMIT 0", {}});
-    if (const std::optional<RecoveryPeriod> period = find_recovery_period(client.session()))
-        throw Failure(exit_unavailable, period->message);
+    if (const std::optional<std::string> period = find_recovery_period(client.session()))
+        throw Failure(exit_unavailable, *period);
     say("testing the guarantees with " + std::to_string(session_count) + " sessions and --seed " +
         std::to_string(seed) + ", which takes " + duration);
     return Conformance(options, client, seed).run();
