@@ -202,10 +202,9 @@ sysread $reader, my $page, 4096;
 is(mute('x' x 5000)->status(10), 126, 'nor does a pipe with less room than a message needs');
 close $_ for $reader, $writer;
 
-# Without the privilege to release, leasectl does not retry.
-sql(q{CREATE ROLE limited LOGIN; REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA } . $schema . q{ FROM PUBLIC});
-sql("GRANT USAGE ON SCHEMA $schema TO limited; GRANT EXECUTE ON FUNCTION lease_try, lease_token TO limited");
-my $unreleased = Lease::Ctl::start($node, 'run', 'unreleased', '-U', 'limited', 'true');
+# If the privilege to release is revoked while the command runs, leasectl does not retry.
+sql("CREATE ROLE limited LOGIN; GRANT USAGE ON SCHEMA $schema TO limited");
+my $unreleased = Lease::Ctl::start($node, qw(run unreleased -U limited psql -Xqc), "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA $schema FROM PUBLIC");
 is($unreleased->status, 0, 'a lease that it may not release: the status of the command');
 like($unreleased->err, qr/could not release "unreleased", .*permission denied for function lease_release/, 'and the reason');
 cmp_ok($unreleased->{took}, '<', 4, 'at once');

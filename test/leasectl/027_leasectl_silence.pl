@@ -9,6 +9,7 @@ use Lease::Ctl;
 use Lease::Node;
 use Lease::Pooler;
 use Lease::Relay;
+use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
@@ -57,7 +58,7 @@ $healthy{untracked} = waiter('untracked', $proxy->{port}, PGOPTIONS => '-c track
 # session of one run, and grants the lease to the session of the other.
 my $has_pooler = grep { -x "$_/pgbouncer" } split /:/, $ENV{PATH};
 my ($nat, $nat_port) = Lease::Relay::start($node);
-my ($pooler, %pooled, $full_pooler, $unchecked);
+my ($pooler, %pooled, $full_pooler, $unchecked, $occupant);
 if ($has_pooler)
 {
 	$pooler = Lease::Pooler->start($node, transaction => 5, relay => $nat_port);
@@ -72,9 +73,11 @@ if ($has_pooler)
 	sql(q{SELECT pg_terminate_backend(pid) FROM lease_waiters WHERE name = 'forgotten'});
 	sql(q{SELECT lease_release('unheard', 'other')});
 
-	# This waiter occupies the only server connection of its pooler, so its check times out.
+	# Another client takes the only server connection of this waiter's pooler, so its check times out.
 	$full_pooler = Lease::Pooler->start($node, transaction => 1);
 	$unchecked = waiter('unchecked', $full_pooler->port, PGDATABASE => 'transaction');
+	$occupant = Lease::Session->connect($full_pooler, database => 'transaction');
+	$occupant->send('BEGIN');
 }
 my $fell_silent = time;
 
@@ -127,6 +130,7 @@ SKIP:
 	Lease::Ctl::wait_for(sub { $unchecked->err =~ /retrying.*\n/ }, 60);
 	like($unchecked->err, qr/^leasectl: retrying: the proxy or the pooler does not respond, and may be paused or full$/m,
 		'behind a full pooler, a waiter does not claim that the connection is lost');
+	$occupant->quit;
 	sql(q{SELECT lease_release('unchecked', 'other')});
 	is($unchecked->status, 0, 'and it still gets the lease');
 	$full_pooler->stop;

@@ -39,8 +39,9 @@ for my $case ([ 'no function lease_acquire', 'run', 'job', '--wait', '1s', 'true
 sql(qq{CREATE ROLE stranger LOGIN; GRANT USAGE ON SCHEMA $schema TO stranger; REVOKE EXECUTE ON FUNCTION $schema.lease_try FROM PUBLIC});
 like((leasectl('run', 'job', '-U', 'stranger', 'true'))[2], qr/: CALL lease_internal\.admit\('stranger'\)$/m, 'the statement that helps');
 
-# The extension has precedence.
-sql('CREATE SCHEMA lease; CREATE EXTENSION lease SCHEMA lease');
+# The extension has precedence over a function in search_path.
+sql(qq{DROP SCHEMA lease_internal, $schema CASCADE; CREATE SCHEMA lease; CREATE EXTENSION lease SCHEMA lease;
+       CREATE FUNCTION public.lease_try(text, text, interval) RETURNS boolean RETURN false});
 is((leasectl('run', 'both', '--wait', '1s', 'true'))[0], 0, 'with the extension, run');
 is(sql('SELECT name, last_end FROM lease.leases'), 'both|released', 'uses its functions');
 
