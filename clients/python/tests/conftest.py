@@ -1,7 +1,10 @@
 from concurrent.futures import ThreadPoolExecutor
 
+import django
 import psycopg
 import pytest
+from django.conf import settings
+from shop.settings import DATABASES
 
 from helpers import DSN, TESTED, sql
 from pg_lease import Leases
@@ -9,6 +12,8 @@ from pg_lease.testing import free_all
 
 
 def pytest_sessionstart():
+    settings.configure(DATABASES=DATABASES, ROOT_URLCONF="test_frameworks", ALLOWED_HOSTS=["*"])
+    django.setup()
     sql("CREATE TABLE IF NOT EXISTS written (value bigint)")
 
 

@@ -172,8 +172,10 @@ def test_url_of_sqlalchemy_works(url):
     assert sql("SELECT role FROM leases") == "secret"
 
 
-@pytest.mark.parametrize("dialect", ["postgresql", "postgresql+psycopg2"])
-@pytest.mark.parametrize("is_rendered", [False, True])
+@pytest.mark.parametrize(
+    "dialect, is_rendered",
+    [("postgresql", False), ("postgresql+psycopg2", False), ("postgresql+psycopg2", True)],
+)
 def test_url_object_and_its_text_keep_password_and_spaces(dialect, is_rendered):
     query = {"options": "-c role=app -c work_mem=8MB"}
     url = sqlalchemy.URL.create(dialect, "secret", "right", database="jobs", query=query)
@@ -195,6 +197,7 @@ def test_plus_in_a_url_of_libpq_stays():
         "postgresql://app:hidden%@host/jobs",
         "postgresql://app:hidden@[::1/jobs",
         "postgresql+asyncpg://app:hid/den@host/jobs?colour=red",
+        "postgresql+psycopg://app:hidden/jobs",
         "password=very hidden",
     ],
 )
@@ -204,7 +207,9 @@ def test_error_of_a_connection_string_shows_no_password(dsn):
     assert "hid" not in str(caught.value) and not caught.value.__context__
 
 
-def test_settings_of_the_user_win_also_in_a_service_file(tmp_path, monkeypatch):
+@pytest.mark.parametrize("driver", [psycopg, psycopg2])
+def test_settings_of_the_user_win_also_in_a_service_file(driver, tmp_path, monkeypatch):
+    monkeypatch.setattr("pg_lease._db.settings.driver", driver)
     (tmp_path / "services").write_text("[jobs]\nconnect_timeout=77\n")
     monkeypatch.setenv("PGSERVICEFILE", str(tmp_path / "services"))
     with mock.patch("psycopg.connect", wraps=psycopg.connect) as connect:

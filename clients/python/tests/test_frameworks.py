@@ -6,26 +6,20 @@ import sys
 from contextlib import closing
 
 import asyncpg
-import django
 import psycopg2
 import pytest
 import sqlalchemy
 from asgiref.sync import async_to_sync, sync_to_async
-from django.conf import settings
 from django.db import DatabaseError, connection, transaction
 from django.db.backends.postgresql import base as postgresql
 from django.http import HttpResponse
 from django.test import Client
 from django.urls import path
-from shop.settings import DATABASES
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
 from helpers import DSN, ENVIRONMENT, database, fences, nothing, program, python, sql, state, until
 from pg_lease import Error, Leases, Lost, aio
-
-settings.configure(DATABASES=DATABASES, ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
-django.setup()
 
 
 def view(request):

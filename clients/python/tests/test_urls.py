@@ -1,9 +1,9 @@
-"""A plus in a URL: libpq keeps it, whereas SQLAlchemy writes one for a space."""
+"""SQLAlchemy reads a URL that names a driver, and libpq any other. They differ about a plus."""
 
 import pytest
 import sqlalchemy
 
-from helpers import nothing, sql
+from helpers import nothing, program, sql
 from pg_lease import Leases
 
 DIALECTS = ["postgresql", "postgresql+psycopg"]
@@ -26,10 +26,8 @@ def logs_in(url):
     [
         "secret:a+b@/jobs",
         "secret:a%2Bb@/jobs",
-        "secret@/jobs?password=a+b",
         "secret@/jobs?password=a%2Bb",
-        "secret:a+b@/jobs?options=-c%20timezone%3DUTC+3",
-        "secret:a+b@/jobs?options=-ctimezone%3DEtc/GMT+3",
+        "secret:a+b@/jobs?options=-c%20timezone%3DUTC%2B3",
     ],
 )
 def test_plus_in_the_text_of_a_url_stays(dialect, rest, set_password):
@@ -45,9 +43,23 @@ def test_url_object_keeps_each_character(password, set_password):
     assert logs_in(url.set(query={"password": password}))
 
 
-@pytest.mark.parametrize("dialect", DIALECTS)
-@pytest.mark.parametrize("name", ["my+passwords", "my passwords"])
-def test_plus_in_a_path_finds_the_file_that_exists(dialect, name, tmp_path):
-    (tmp_path / name).touch(0o600)
-    (tmp_path / name).write_text("*:*:*:secret:right\n")
-    assert logs_in(f"{dialect}://secret@/jobs?passfile={tmp_path}/my+passwords")
+@pytest.mark.parametrize(
+    "dialect, password", [("postgresql", "a+b"), ("postgresql+psycopg", "a b")]
+)
+def test_plus_in_the_query_means_what_it_means_to_the_urls_reader(dialect, password, set_password):
+    set_password(password)
+    assert logs_in(f"{dialect}://secret@/jobs?password=a+b")
+
+
+def test_only_a_url_of_sqlalchemy_needs_sqlalchemy():
+    result = program("""
+        import sys
+        sys.modules["sqlalchemy"] = None
+        from pg_lease import Leases
+        assert Leases("postgresql:///jobs").run("k", id) and Leases("dbname=jobs").run("k", id)
+        try:
+            Leases("postgresql+psycopg:///jobs")
+        except ImportError as error:
+            print(error)
+    """)
+    assert "install SQLAlchemy, or begin the URL with postgresql://" in result.stdout

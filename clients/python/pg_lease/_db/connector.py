@@ -103,6 +103,8 @@ class Connector:
         is_suspect = session.is_borrowed and clock() < self._pool_suspect_until
         until = clock() + min(timeouts.CONNECT_TIMEOUT, timeout if is_suspect else math.inf)
         try:
+            if session.is_borrowed and session.is_on_standby and self._source.seeks_primary():
+                raise Unconnected("the pool's connection leads to a standby")
             if session.is_borrowed and not is_suspect:
                 session.server = self._server_of_pool
             if not session.server.schema:

@@ -11,14 +11,14 @@ import os
 import sys
 import time
 import weakref
-from collections.abc import Coroutine, Iterable
+from collections.abc import Coroutine, Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
 from .. import _timeouts as timeouts
 from .._clock import clock
 from .._errors import Error
-from .settings import parse, text_of, with_service
+from .settings import choice_of_host, parse, with_service
 from .sources import Django, Dsn, Function, Handle, Identity, Source
 
 _pools: "weakref.WeakSet[_Pool]" = weakref.WeakSet()
@@ -197,6 +197,8 @@ class _Psycopg2Pool(_Pool):
         is_plain = _is_plain(pool, "psycopg2", "_args", "_kwargs", "_pool", "_used")
         super().__init__(pool, pool.maxconn, is_plain)
         self.driver = sys.modules["psycopg2"]
+        if is_plain:  # The first connection is a borrowed one.
+            self._known = with_service(self._given())
 
     def is_full(self) -> bool:
         return bool(len(self.origin._used) >= self.origin.maxconn)
@@ -221,10 +223,12 @@ class _Psycopg2Pool(_Pool):
             time.sleep(timeouts.POOL_POLL_INTERVAL)
 
     def _connect(self, timeout: int) -> Any:
+        options = self._defaults(self._given(), timeout) | self.origin._kwargs
+        return self.driver.connect(*self.origin._args, **options)
+
+    def _given(self) -> dict[str, Any]:
         arguments, options = self.origin._args, self.origin._kwargs
-        given = parse((arguments[0] if arguments else options.get("dsn")) or "") | options
-        options = self._defaults(given, timeout) | options
-        return self.driver.connect(*arguments, **options)
+        return parse((arguments[0] if arguments else options.get("dsn")) or "") | dict(options)
 
 
 class _Engine(_Pool):
@@ -243,10 +247,13 @@ class _Engine(_Pool):
         size = (engine.pool.size() or math.inf) if isinstance(engine.pool, pools.QueuePool) else 0
         super().__init__(engine, size, can_connect=True)
         self.driver = engine.dialect.dbapi
-        # An engine with a custom creator has no readable settings.
+        self._given: Mapping[str, Any] | None = None  # A custom creator has no readable settings.
         with suppress(AttributeError, KeyError, TypeError, ValueError):
-            given = inspect.getclosurevars(engine.pool._creator).nonlocals["cparams"]
+            self._given = given = inspect.getclosurevars(engine.pool._creator).nonlocals["cparams"]
             self._known = with_service(given)
+
+    def seeks_primary(self) -> bool:
+        return self._given is not None and super().seeks_primary()
 
     def capacity(self) -> float:
         overflow = getattr(self.origin.pool, "_max_overflow", 0)
@@ -279,14 +286,36 @@ class _Engine(_Pool):
         while self._is_new() and self.is_full() and clock() < until:
             time.sleep(timeouts.ENGINE_POLL_INTERVAL)
         pool = self.origin.pool
-        # A recreated pool has the same hooks.
-        proxy = (pool if self._is_new() else pool.recreate()).connect()
-        db = proxy.driver_connection
-        proxy.detach()
-        return db
+        if self._is_new():
+            db = _detached(pool)
+            if not self.seeks_primary():
+                return db
+            db.close()
+        pool = pool.recreate()  # A recreated pool has the same hooks.
+        if self.seeks_primary():
+            pool._creator = self._connect_to_primary
+        return _detached(pool)
+
+    def _connect_to_primary(self, record: Any) -> Any:
+        """Connects as the engine does, which offers no way to add a setting to one connection."""
+        dialect = self.origin.dialect
+        arguments = list(dialect.create_connect_args(self.origin.url)[0])
+        options = choice_of_host(self._known) | dict(self._given or {})
+        for hook in dialect.dispatch.do_connect:
+            if (db := hook(dialect, record, arguments, options)) is not None:
+                return db
+        return dialect.connect(*arguments, **options)
 
     def _is_new(self) -> bool:
         return not getattr(self.origin.dialect, "server_version_info", None)
+
+
+def _detached(pool: Any) -> Any:
+    """Takes a driver's connection out of a SQLAlchemy pool for good."""
+    proxy = pool.connect()
+    db = proxy.driver_connection
+    proxy.detach()
+    return db
 
 
 def source_for(origin: Any) -> Source:
@@ -296,8 +325,8 @@ def source_for(origin: Any) -> Source:
     # Reading an attribute of Django's proxy would load the settings, which may not exist yet.
     if type(origin).__module__.startswith("django.") or hasattr(origin, "settings_dict"):
         return Django(origin)
-    if hasattr(origin, "render_as_string"):
-        return Dsn(text_of(origin))
+    if hasattr(origin, "render_as_string"):  # This is a SQLAlchemy URL.
+        return Dsn(origin)
     if hasattr(origin, "raw_connection"):
         return _Engine(origin)
     if hasattr(origin, "maxconn"):

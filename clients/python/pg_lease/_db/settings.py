@@ -3,16 +3,14 @@
 Invariant: the user's settings override the library's defaults, and no error reveals a password.
 """
 
-import configparser
 import importlib
 import os
 import re
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any
-from urllib.parse import quote, urlencode
 
 from .. import _timeouts as timeouts
+from .drivers import options_of
 
 try:
     driver = importlib.import_module("psycopg")
@@ -33,39 +31,44 @@ _DEFAULTS = {
     "tcp_user_timeout": 1000 * timeouts.TCP_USER_TIMEOUT,
     "fallback_application_name": "pg_lease",
 }
-_PATHS = ("host", "passfile", "sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir")
-_URL_WITH_DRIVER = re.compile(r"postgres(?:ql)?\+\w+://(?:([^:/]*):([^@]*)@)?")
-_URL = re.compile(r"postgres(?:ql)?://")
-# libpq keeps a plus in a URL, but SQLAlchemy writes one for a space. In options that match this
-# pattern, it can only mean a space.
-_OPTIONS_WITH_PLUS = re.compile(r"(?<=[?&]options=)(-c\+|(?![^&]*%20)[^&]*\+-[-c])[^&]*")
+_URL_WITH_DRIVER = re.compile(r"postgres(ql)?\+\w+://")
+_ASYNCPG_ONLY = ("statement_cache_size", "prepared_statement_cache_size")
 
 
-def text_of(url: Any) -> str:
-    """Renders a SQLAlchemy URL object in a form that `parse` recognizes as SQLAlchemy's."""
-    if url.get_backend_name() != "postgresql":
-        raise TypeError(f"Leases needs a PostgreSQL URL, not {url.get_backend_name()}")
-    start = url.set(drivername="postgresql+psycopg", query={}).render_as_string(hide_password=False)
-    return f"{start}?{urlencode(url.query, doseq=True, quote_via=quote)}"
-
-
-def parse(dsn: str) -> dict[str, Any]:
+def parse(dsn: Any) -> dict[str, Any]:
     """Parses a libpq connection string or a SQLAlchemy URL. Raises the driver's error."""
-    if url := _URL_WITH_DRIVER.match(dsn):
-        userinfo = "" if url[1] is None else f"{quote(url[1], safe='%')}:{quote(url[2], safe='%')}@"
-        rest = dsn[url.end() :].replace(" ", "%20")
-        rest = re.sub(r"(?<=[?&])ssl=(?!true)", "sslmode=", rest)  # asyncpg spells it `ssl`.
-        rest = re.sub(r"(?<=[?&])(prepared_)?statement_cache_size=\d+&?", "", rest)
-        dsn = f"postgresql://{userinfo}{rest.rstrip('?&')}"
-    is_url = _URL.match(dsn)
-    if is_url:
-        dsn = _OPTIONS_WITH_PLUS.sub(lambda options: options[0].replace("+", "%20"), dsn)
+    is_for_libpq = isinstance(dsn, str) and not _URL_WITH_DRIVER.match(dsn)
     try:
-        settings = dict(_parse(dsn))
-        return _with_spaces_in_paths(settings) if is_url else settings
+        return dict(_parse(dsn if is_for_libpq else make_dsn(**_settings_of_url(dsn))))
     except driver.ProgrammingError as error:
         message = str(error).strip()
-    raise driver.ProgrammingError(redacted(message) if re.search("password|://", dsn) else message)
+    may_quote_password = is_for_libpq and re.search("password|://", dsn)
+    raise driver.ProgrammingError(redacted(message) if may_quote_password else message)
+
+
+def _settings_of_url(given: Any) -> dict[str, Any]:
+    """Returns what SQLAlchemy would pass to libpq. Only its own URLs need it to be installed."""
+    try:
+        from sqlalchemy.dialects.postgresql.psycopg2 import PGDialect_psycopg2
+        from sqlalchemy.engine import make_url
+    except ImportError as error:
+        how = "install SQLAlchemy, or begin the URL with postgresql://"
+        raise ImportError(f"a URL that names a driver needs SQLAlchemy: {how}") from error
+
+    try:
+        url = make_url(given)
+    except ValueError:  # Its message quotes the port, which may be a misplaced password.
+        raise driver.ProgrammingError(
+            "invalid port in the SQLAlchemy URL: percent-encode special characters of the password,"
+            " and write several hosts as ?host=a:5432&host=b:5432"
+        ) from None
+    if url.get_backend_name() not in ("postgresql", "postgres"):
+        raise TypeError(f"Leases needs a PostgreSQL URL, not {url.get_backend_name()}")
+    dialect: Any = PGDialect_psycopg2
+    _, settings = dialect().create_connect_args(url.difference_update_query(_ASYNCPG_ONLY))
+    if ssl := settings.pop("ssl", None):  # This is asyncpg's name.
+        settings["sslmode"] = "require" if ssl == "true" else ssl
+    return dict(settings)
 
 
 def redacted(message: str) -> str:
@@ -75,32 +78,31 @@ def redacted(message: str) -> str:
     return re.sub(r'(?s)"(?!=").*"', '"..."', message.replace('"="', "="))
 
 
-def _with_spaces_in_paths(settings: dict[str, Any]) -> dict[str, Any]:
-    """Reads a plus as a space if the file exists only under that spelling."""
-    for key in settings.keys() & _PATHS:
-        spaced = settings[key].replace("+", " ")
-        if spaced != settings[key] and os.path.exists(spaced) and not os.path.exists(settings[key]):
-            settings[key] = spaced
-    return settings
+def count_hosts(given: Mapping[str, Any]) -> int:
+    hosts = (given.get(key) or os.getenv(f"PG{key.upper()}") for key in ("host", "hostaddr"))
+    return max(str(each).count(",") for each in hosts) + 1
+
+
+def choice_of_host(given: Mapping[str, Any]) -> dict[str, str]:
+    """Returns the setting that finds the primary among several hosts, unless the user has one."""
+    has_chosen = given.get("target_session_attrs") or os.getenv("PGTARGETSESSIONATTRS")
+    return {} if has_chosen or count_hosts(given) == 1 else {"target_session_attrs": "read-write"}
 
 
 def defaults(given: Mapping[str, Any], timeout: int) -> dict[str, Any]:
     """Returns the library's defaults for the settings that the user has not given."""
     wanted = {**_DEFAULTS, "connect_timeout": os.environ.get("PGCONNECT_TIMEOUT", timeout)}
-    return {key: value for key, value in wanted.items() if key not in given}
+    return {
+        key: value for key, value in (wanted | choice_of_host(given)).items() if key not in given
+    }
 
 
 def with_service(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Adds the settings from the service file."""
+    """Adds the settings from the service file, except those that equal libpq's defaults."""
     service = given.get("service") or os.environ.get("PGSERVICE")
-    return {**(_settings_of(service) if service else {}), **given}
-
-
-def _settings_of(service: str) -> dict[str, str]:
-    system = os.environ.get("PGSYSCONFDIR", "/etc/postgresql-common") + "/pg_service.conf"
-    for path in (os.environ.get("PGSERVICEFILE", os.path.expanduser("~/.pg_service.conf")), system):
-        services = configparser.RawConfigParser(strict=False, allow_no_value=True)
-        with suppress(configparser.Error, UnicodeError):  # The file may also lack the service.
-            services.read(path)
-            return dict(services.items(service))
-    return {}
+    # libpq reads the file only to connect. This sslmode makes that fail before any network access.
+    options = options_of(driver, make_dsn(service=service, sslmode="invalid")) if service else []
+    known = {
+        each.keyword.decode(): each.val for each in options if each.val not in (None, each.compiled)
+    }
+    return {key: os.fsdecode(value) for key, value in known.items()} | dict(given)

@@ -1,0 +1,53 @@
+"""Copies of the throw-away server, for tests of standbys. Each has only a socket in its folder."""
+
+import os
+import shutil
+import subprocess
+import tempfile
+from contextlib import closing
+from pathlib import Path
+
+import psycopg
+
+ORIGIN = os.environ["LEASE_SOCKET_DIR"]
+
+
+def run(*command):
+    """Runs a program as the server's user, because PostgreSQL refuses root."""
+    user = os.stat(ORIGIN).st_uid if os.getuid() == 0 else None
+    subprocess.run(command, user=user, cwd="/", check=True, stdout=subprocess.DEVNULL)
+
+
+class Standby:
+    """A running standby of the server with that socket folder."""
+
+    def __init__(self, primary=ORIGIN, failover_grace=30):
+        self.host = tempfile.mkdtemp(dir=Path(ORIGIN).parent)
+        shutil.chown(self.host, os.stat(ORIGIN).st_uid)
+        self.dsn = f"host={self.host}"
+        self._data = Path(self.host, "data")
+        run("pg_basebackup", "-h", primary, "-D", self._data, "-RN", "-c", "fast")
+        with open(self._data / "postgresql.conf", "a") as settings:
+            settings.write(f"listen_addresses = ''\nunix_socket_directories = '{self.host}'\n")
+            settings.write(f"fsync = off\nlease.failover_grace = {failover_grace}\n")
+        self._control("start")
+
+    def promote(self):
+        self._control("promote")
+
+    def demote(self):
+        self._control("stop")
+        run("touch", self._data / "standby.signal")
+        (self._data / "postgresql.auto.conf").write_text("")  # This names the former primary.
+        self._control("start")
+
+    def sql(self, statement):
+        with closing(psycopg.connect(self.dsn, autocommit=True)) as db:
+            return db.execute(statement).fetchone()[0]
+
+    def close(self):
+        self._control("stop", "-m", "immediate")
+        shutil.rmtree(self.host)
+
+    def _control(self, *action):
+        run("pg_ctl", "-D", self._data, "-l", f"{self.host}/log", "-w", *action)
