@@ -186,6 +186,11 @@ class Tenure:
             self.state = "releasing"
         self.lost = Latch()
 
+    def succeed(self) -> None:
+        """Notes that the callback of a run has returned, or is recording its success itself."""
+        if self.run and self.state not in STOPPED:
+            self.run.failure = None
+
     def fail(self, error: BaseException) -> None:
         """Stores the application's error for the record of its run."""
         if self.run and self.state not in STOPPED:

@@ -309,6 +309,7 @@ class Leases(BaseLeases):
             outer = Lease._current.set(lease)
             try:
                 require_done(await work(lease))
+                lease._tenure.succeed()
             finally:
                 Lease._current.reset(outer)
         return True

@@ -120,6 +120,40 @@ def test_signal_handler_that_raises_anywhere_in_run_leaves_no_lease(kind, is_run
     assert point > 100
 
 
+@pytest.mark.filterwarnings("ignore::ResourceWarning")  # the collector releases these leases
+def test_two_signal_handlers_that_raise_record_no_success_before_the_callback(monkeypatch):
+    """The first raises at each point between the grant and the callback, the second right after."""
+
+    def first(frame, event, function):
+        if frame.f_code.co_qualname == "BaseLease.__init__":
+            has_lease.append(True)
+        if has_lease and event in ("call", "c_return") and next(points) == point:
+            sys.settrace(second)
+            raise KeyboardInterrupt
+
+    def second(frame, event, argument):
+        raise SystemExit
+
+    def callback(lease):
+        sys.setprofile(None)
+        returned.append(lease.name)
+
+    monkeypatch.setattr(sys, "unraisablehook", id)
+    returned = []
+    with Leases(DSN) as leases:
+        for point in itertools.count():
+            points, has_lease = itertools.count(), []
+            with suppress(KeyboardInterrupt, SystemExit):
+                sys.setprofile(first)
+                leases.run(f"k{point}", callback, once="key")
+            sys.settrace(None)
+            gc.collect()
+            if returned:
+                break
+    assert sql("SELECT array_agg(name) FROM lease_runs WHERE succeeded") == returned
+    assert sql("SELECT count(*) FROM lease_runs WHERE detail = 'the job was interrupted'")
+
+
 @pytest.mark.parametrize("is_leader", [True, False])
 def test_leader_loop_ends_after_sigterm(is_leader):
     text = """
