@@ -14,7 +14,7 @@ from collections.abc import Callable
 from functools import partial
 
 from . import _timeouts as timeouts
-from ._acquisition import Acquisition
+from ._acquisition import Acquisition, Method
 from ._batches import Batches
 from ._calls import Call
 from ._clock import Job, Latch, clock
@@ -27,7 +27,7 @@ from ._events import OnEvent
 from ._process import Process
 from ._releases import Releases
 from ._renewer import Renewer
-from ._runs import Run, looks_like_period
+from ._runs import Run
 from ._tenure import IN_USE, Names, Tenure, checked_names
 from ._timeouts import Timing
 from ._waits import Waits
@@ -97,16 +97,13 @@ class Components:
             connections.is_retired = True
         return connections.is_retired
 
-    def prepare(self, name: Names, timing: Timing, run: Run | None, caller: object) -> Acquisition:
+    def prepare(
+        self, method: Method, name: Names, timing: Timing, run: Run | None, caller: object
+    ) -> Acquisition:
         tenure = Tenure(checked_names(name), timing, run, caller, self.process)
         if not tenure.names:
             tenure.warn("the list of names is empty, so your code runs without a lease")
-        if run and run.key and looks_like_period(run.key):
-            tenure.warn(
-                f'{tenure.title}: the key "{run.key}" looks like a period, but once runs the job'
-                " only once for each key; to run it in every period, use once_per"
-            )
-        return Acquisition(tenure, self._batches, self._waits, self._renewer, self.releases)
+        return Acquisition(tenure, method, self._batches, self._waits, self._renewer, self.releases)
 
     def start(self, acquisition: Acquisition, may_block: bool) -> None:
         tenure = acquisition.tenure

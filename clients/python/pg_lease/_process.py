@@ -1,4 +1,4 @@
-"""The background threads, log and events that the components of a Leases object share.
+"""The background threads, log and other state that the components of a Leases object share.
 
 Invariant: a child of fork() creates its own, because it inherits none of the threads.
 """
@@ -11,6 +11,7 @@ import time
 from ._clock import Clock
 from ._events import Events, OnEvent
 from ._log import Log
+from ._recovery import Recovery
 from ._workers import Workers
 
 
@@ -25,6 +26,7 @@ class Process:
         self.threads = Workers(self.timer)
         self.log = Log(self.timer, self.threads)
         self.events = Events(on_event, self.log) if on_event else None
+        self.recovery = Recovery()
         # A fence has shown that the application's connections use another role than ours.
         self.has_other_role = False
         self._name = f"{socket.gethostname()}:{self.pid}"

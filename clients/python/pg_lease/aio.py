@@ -15,6 +15,7 @@ from types import TracebackType
 from typing import Any, Self, Unpack
 from weakref import WeakKeyDictionary
 
+from ._acquisition import Method
 from ._clock import Job, Latch, after_round
 from ._db import fence
 from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP, numbered
@@ -301,7 +302,7 @@ class Leases(BaseLeases):
         """Acquires the lease, awaits `work(lease)`, and releases it. See `pg_lease.Leases.run`."""
         if not callable(work):
             raise TypeError(f"the callback must be an async function, not {type(work).__name__}")
-        lease = await self._acquire(name, *checked(ttl, wait, **options))
+        lease = await self._acquire("run", name, *checked(ttl, wait, **options))
         if isinstance(lease, Tenure):
             return False
         async with lease:
@@ -354,7 +355,7 @@ class Leases(BaseLeases):
         grace: Seconds | None = None,
     ) -> Lease | None:
         """Acquires the lease if it is available now, and otherwise returns None."""
-        lease = await self._acquire(name, *checked(ttl, 0, keep, grace))
+        lease = await self._acquire("try_acquire", name, *checked(ttl, 0, keep, grace))
         return lease if isinstance(lease, Lease) else None
 
     @_enterable
@@ -371,7 +372,7 @@ class Leases(BaseLeases):
 
         Await the result, or use it in `async with`. To stop waiting, cancel the task.
         """
-        lease = await self._acquire(name, *checked(ttl, wait, keep, grace))
+        lease = await self._acquire("acquire", name, *checked(ttl, wait, keep, grace))
         if isinstance(lease, Tenure):
             raise not_acquired(lease)
         return lease
@@ -386,12 +387,14 @@ class Leases(BaseLeases):
         """Fails waiting calls, and cancels all holders. See `pg_lease.Leases.close`."""
         await asyncio.to_thread(self._close)
 
-    async def _acquire(self, name: Names, timing: Timing, run: Run | None) -> Lease | Tenure:
+    async def _acquire(
+        self, method: Method, name: Names, timing: Timing, run: Run | None
+    ) -> Lease | Tenure:
         """Returns the lease, or the tenure if the lease was not acquired."""
         task = asyncio.current_task()
         if task and task.cancelling():
             await asyncio.sleep(0)  # A pending cancellation must arrive before anything is sent.
-        components, acquisition = self._prepare(name, timing, run, task)
+        components, acquisition = self._prepare(method, name, timing, run, task)
         tenure = acquisition.tenure
         try:
             components.start(acquisition, may_block=False)

@@ -73,4 +73,4 @@ def test_log_continues_after_a_filter_has_raised() -> None:
             assert leases.run("k", id, once="daily")
     """)
     assert "LookupError: no request" in result.stderr
-    assert 'the key "daily" looks like a period' in result.stderr
+    assert 'key "daily" of lease "k" looks like a period' in result.stderr

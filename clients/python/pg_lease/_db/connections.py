@@ -55,6 +55,7 @@ class Connections:
         """`tenures` are the held or awaited leases. While any exist, one connection is kept."""
         self.is_reserving = False  # The renewer has leases, so it needs a reserved connection.
         self.is_retired = False  # A new connection would have another role than the leases.
+        self.sleeping: set[object] = set()  # These tenures need no connection for now.
         self._source = source
         self._policy = Policy(source)
         self.connector = Connector(source, self._policy, process)
@@ -148,7 +149,7 @@ class Connections:
                 self._idle.append(session)
                 if self._requests:
                     self._distribute()
-                max_idle = min(len(self._tenures), 1) if is_contended else self._max_idle
+                max_idle = int(self._is_needed()) if is_contended else self._max_idle
                 if len(self._idle) <= max_idle or session not in self._idle:
                     return
                 self._idle.remove(session)
@@ -194,7 +195,7 @@ class Connections:
 
     def return_borrowed(self) -> None:
         """Frees the idle connections that the pool may need, unless a lease needs them."""
-        if self._source.can_borrow and not self._tenures:
+        if self._source.can_borrow and not self._is_needed():
             close_own = self._policy.prefers_pool
             self._close_idle(lambda: [each for each in self._idle if close_own or each.is_borrowed])
 
@@ -207,6 +208,10 @@ class Connections:
         """Closes the idle connections now, and the others when they are checked in."""
         self._max_idle = 0
         self._close_idle(self._idle.copy)
+
+    def _is_needed(self) -> bool:
+        """Returns whether a lease needs a connection even at the expense of the pool."""
+        return len(self._tenures) > len(self.sleeping)
 
     def _reserved(self) -> int:
         """Returns how many idle connections are left to the renewer, which is one or none."""
