@@ -62,6 +62,37 @@ def test_bad_options_fail_before_the_lease_is_taken(leases, options, error):
     assert state("k") is None
 
 
+@pytest.mark.parametrize("option", ["once_per", "start"])
+@pytest.mark.parametrize(
+    "text, remedy",
+    [
+        *((text, '"1 min" or "1 mon"') for text in ("1M", " 1 M ", "1y 1M", "1M 3h")),
+        *((text, '"1h 30min" or "1.5h"') for text in ("1,5h", "0,5 h", "1h30", "1 day 3", "1 5h")),
+        ("1:30 min", '"00:01:30"'),
+    ],
+)
+def test_ambiguous_period_is_refused_with_what_to_write(leases, option, text, remedy):
+    options = {"once_per": "2 years", "zone": "UTC", option: text}
+    pytest.raises(ValueError, leases.run, "k", pytest.fail, **options).match(remedy)
+    pytest.raises(ValueError, aio.Leases().exclusive, "k", **options).match(f'{option}="{text}"')
+    assert state("k") is None
+
+
+@pytest.mark.parametrize(
+    "text, meaning",
+    [
+        *((text, "1 mon") for text in ("1 mon", "1 MONTH", "P1M", "0-1")),
+        *((text, "90 min") for text in ("90m", "1h30m", "1H30M", "1.5h", "01:30", "PT1H30M")),
+        *((text, "26 h") for text in ("1 day 02:00", "1 02:00:00", "1 day, 2:00:00", "@ 26 hours")),
+        *((text, "90 s") for text in ("90", "1m30", "1M30S", "2 min -30 s", " 90 s\r\n")),
+        ("3h00", "3 h"),
+    ],
+)
+def test_unambiguous_period_keeps_its_meaning(leases, text, meaning):
+    assert leases.run("k", nothing, once_per=text, zone="UTC")
+    assert sql("SELECT period = %s FROM lease_runs", meaning)
+
+
 def test_first_example_takes_a_plain_lock():
     assert python("-m", "lock").stdout == "shipping\n"
     assert (state("order-42"), runs()) == ("free, released", None)
@@ -157,18 +188,8 @@ def test_work_that_returns_after_a_loss_is_no_success(leases):
     assert runs() == ["lost", "lost"]
 
 
-@pytest.mark.parametrize("key", ["1d", "1 Day", "@daily", "1h 30min", "1.5 hours"])
-def test_a_key_that_looks_like_a_period_works_with_a_warning(leases, key, caplog):
+@pytest.mark.parametrize("key, mistake", [("1d", "looks like a period"), ("v1\n", "a line break")])
+def test_a_mistaken_key_works_with_one_warning_for_each_call(leases, key, mistake, caplog):
     assert leases.run("job", nothing, once=key)
     assert not leases.run("job", pytest.fail, once=key)
-    warning = (
-        f'lease "job": the key "{key}" looks like a period, but once runs the job only once for'
-        " each key; to run it in every period, use once_per"
-    )
-    assert caplog.messages == [warning, warning]
-
-
-def test_other_keys_cause_no_warning(leases, caplog):
-    for key in ("1234d", "12D345D", "42", "daily-42", "1d\n"):
-        assert leases.run("job", nothing, once=key)
-    assert not caplog.messages
+    assert [mistake in message for message in caplog.messages] == [True, True]

@@ -370,6 +370,14 @@ def test_a_negative_keep_is_refused_before_the_job(leases):
         leases.run("job", pytest.fail, keep=-1)
 
 
+@pytest.mark.parametrize("names", ["a", ["a", "b"]])
+@pytest.mark.parametrize("option", ["ttl", "keep"])
+def test_more_than_ten_years_are_refused_before_the_job(leases, names, option):
+    with pytest.raises(psycopg.errors.InvalidParameterValue, match="ten years|10 years"):
+        leases.run(names, pytest.fail, **{option: 30e9})
+    assert state("a") is None
+
+
 def test_the_tests_refuse_a_server_outside_the_harness():
     outside = {key: value for key, value in ENVIRONMENT.items() if key != "LEASE_SOCKET_DIR"}
     command = [sys.executable, "-m", "unittest", "test_pg_lease.Calls.test_note"]
