@@ -16,23 +16,14 @@ from typing import Any, Self, Unpack
 from weakref import WeakKeyDictionary
 
 from ._acquisition import Method
+from ._callbacks import decorator, deferred_body, naming, require_done
 from ._clock import Job, Latch, after_round
 from ._db import fence
 from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP, numbered
 from ._errors import Error, Lost, NotAcquired
 from ._events import Event
 from ._lease import ONE_BLOCK, BaseLease
-from ._leases import (
-    BaseLeases,
-    P,
-    R,
-    RunOptions,
-    checked,
-    deferred_body,
-    naming,
-    not_acquired,
-    require_done,
-)
+from ._leases import BaseLeases, P, R, RunOptions, checked, not_acquired
 from ._runs import Run
 from ._tenure import Names, Tenure
 from ._timeouts import Seconds, Timing
@@ -344,7 +335,7 @@ class Leases(BaseLeases):
 
             return call
 
-        return decorate
+        return decorator(name, decorate)
 
     async def try_acquire(
         self,

@@ -1,0 +1,97 @@
+"""Checks the functions that are passed to `run` and `exclusive`.
+
+Invariant: a function whose body would run without the lease, or not at all, raises TypeError.
+"""
+
+import inspect
+from collections.abc import Callable
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from typing import Any, TypeVar
+
+from ._tenure import Names, checked_names
+
+F = TypeVar("F")
+W = TypeVar("W")
+
+_PARENTHESES = 'exclusive needs parentheses and a name, as in @leases.exclusive("report")'
+_ANY_ARGUMENTS = {inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD}
+
+
+def require_plain(work: object) -> None:
+    """Rejects a function whose body would run after the release."""
+    if not callable(work):
+        raise TypeError(f"the callback must be a function, not {type(work).__name__}")
+    flags = getattr(getattr(work, "__code__", None), "co_flags", 0)
+    if flags & (inspect.CO_COROUTINE | inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
+        raise TypeError("the callback must be a plain function: async functions need pg_lease.aio")
+
+
+def require_done(result: object) -> None:
+    """Rejects a callback's result if its body has not run, and would run after the release."""
+    if isinstance(result, CoroutineType):
+        result.close()
+        raise TypeError("the callback returned a coroutine, which needs await and pg_lease.aio")
+    if isinstance(result, AsyncGeneratorType) or (
+        isinstance(result, GeneratorType) and inspect.getgeneratorstate(result) == "GEN_CREATED"
+    ):
+        raise TypeError(
+            "the callback returned a generator, which would run without the lease:"
+            " consume it inside the callback"
+        )
+
+
+def deferred_body(result: object) -> object:
+    """Returns what `require_done` has to check. A generator expression is an ordinary result."""
+    return None if inspect.isgenerator(result) and result.__name__ == "<genexpr>" else result
+
+
+def naming(name: Names | Callable[..., Names]) -> Callable[..., Names]:
+    """Returns the function that names the leases for each call of a decorated function."""
+    if _has_task(name):
+        raise TypeError(f"{_PARENTHESES}, and belongs below the decorator of a task queue")
+    if callable(name):
+        return name
+    names = checked_names(name)  # An iterator would be empty on the second call.
+    return lambda *args, **kwargs: names
+
+
+def decorator(name: object, wrap: Callable[[F], W]) -> Callable[[F], W]:
+    """Returns a decorator that checks its argument before it calls `wrap`.
+
+    Without parentheses, the application's function becomes `name`, and this decorator takes its
+    place. It then receives the arguments of the job, such as the task itself.
+    """
+
+    def decorate(*arguments: Any, **keywords: Any) -> W:
+        function = arguments[0] if len(arguments) == 1 and not keywords else None
+        if callable(function) and not _has_task(function):
+            return wrap(arguments[0])
+        order = "put @leases.exclusive(..) directly above def, below the decorator of a task queue"
+        raise TypeError(f"{_PARENTHESES}; {order}" if callable(name) else order)
+
+    return decorate
+
+
+def _has_task(work: Any) -> bool:
+    """Also finds a task below other decorators."""
+    return _is_task(inspect.unwrap(work, stop=_is_task))
+
+
+def _is_task(work: object) -> bool:
+    """Returns true for an object that wraps a function, and has a second way to call it.
+
+    That is any public method that takes arbitrary arguments, such as `delay(*args, **kwargs)`.
+    Workers run the function inside such an object, and never see a wrapper around it.
+    """
+    if not callable(work) or inspect.isroutine(work):
+        return False
+    attributes = getattr(work, "__dict__", {}).values()
+    if not hasattr(work, "__wrapped__") and not any(map(inspect.isfunction, attributes)):
+        return False
+    # A proxy reports the class of its target.
+    methods = inspect.getmembers_static(work.__class__, inspect.isfunction)
+    return any(
+        _ANY_ARGUMENTS <= {each.kind for each in inspect.signature(method).parameters.values()}
+        for name, method in methods
+        if not name.startswith("_")
+    )
