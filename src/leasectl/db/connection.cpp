@@ -47,9 +47,11 @@ Keywords keywords_of(const ConnectionOptions &options) {
     return keywords;
 }
 
+using Opener = PGconn *(*)(const char *const *, const char *const *, int);
+
 // Calls one of libpq's functions that connect, with one more keyword unless `name` is null.
-PGconn *open_with(decltype(&PQconnectdbParams) open, const ConnectionOptions &options,
-                  const char *name = nullptr, const char *value = nullptr) {
+PGconn *open_with(Opener open, const ConnectionOptions &options, const char *name = nullptr,
+                  const char *value = nullptr) {
     Keywords keywords = keywords_of(options);
     keywords.add(name, value);
     keywords.add(nullptr, nullptr);

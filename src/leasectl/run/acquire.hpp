@@ -25,6 +25,7 @@ private:
     void wait_until_due();
     KeyState check_key();
     std::optional<Response> acquire_leases();
+    bool continues_wait();
     void handle_doubt(const Response &failure);
     void settle_shared_tenure();
     std::optional<Response> resume_tenure();
