@@ -17,9 +17,7 @@ chdir "$FindBin::Bin/.." or die "chdir: $!\n";
 setlocale(LC_TIME, 'C');
 
 # These patterns match the text that precedes the version. SQL has versions such as 1.2, and packages such as 1.2.0.
-my %sql_version_in = (
-	'lease.control' => qr/^default_version = '/m,
-	'doc/jobs.md' => qr/^ok +extension +version /m);
+my %sql_version_in = ('lease.control' => qr/^default_version = '/m);
 my %hosted_version_in = ('sql/hosted/version.txt' => qr/\A/);
 my $maven = qr{<artifactId>pg-lease</artifactId>\s*<version>};
 my $npm = qr/"name": "pg-lease",\s*"version": "/;

@@ -33,12 +33,12 @@ sub psql
 	return "$status: $out$err";
 }
 
-like(psql(join '', $readme =~ /^```sql\n(.*?)^```$/msg), qr/\A0: t\nf\nt\nreport\|held\|00:00:[\d.]+\nt\z/,
+my $script = examples('first/protected.sql');
+like(psql(join '', ($readme =~ /^```sql\n(.*?)^```$/msg), $script), qr/\A0: t\nf\nt\nreport\|held\|00:00:[\d.]+\nt\z/,
 	'the examples run one after the other, with the results that their comments name');
 my $is_released = q{SELECT state = 'free' AND last_end = 'released' FROM leases WHERE name = 'maintenance'};
 ok(eventually($look, $is_released), 'the script releases the lease');
 
-my $script = examples('first/protected.sql');
 my $failing = $script =~ s/VACUUM.*/SELECT state, session_pid = pg_backend_pid() FROM leases WHERE name = 'maintenance'; SELECT 1 \/ 0;/r;
 like(psql($failing), qr/\A3: held\|t.*division by zero/s, 'the work runs under an attached lease');
 ok(eventually($look, $is_released), 'an error releases the lease');

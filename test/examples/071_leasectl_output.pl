@@ -21,7 +21,6 @@ sub masked
 	$text =~ s/\d\d:\d\d/hh:mm/g;
 	$text =~ s/\b(?:\d+ h \d+ min|\d+ min \d+ s|[\d.]+ m?s)\b/n s/g;
 	$text =~ s/\d{16}/token/g;
-	$text =~ s/\bversion \d+\.\d+/version n/g;
 	return $text =~ s/ +/ /gr;
 }
 
@@ -52,7 +51,6 @@ for my $status (3, 0)
 # All runs come from this machine, so the test renames it.
 $node->safe_psql('postgres', q{UPDATE dist_lock_run SET owner = regexp_replace(owner, '^[^:]*', 'web-' || attempt)});
 prints_as_shown('doc/jobs.md', 'leasectl runs nightly-report', 110);
-prints_as_shown('doc/jobs.md', 'leasectl doctor', 110);
 
 $node->stop;
 done_testing();
