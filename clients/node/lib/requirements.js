@@ -10,6 +10,7 @@ const LEASE_FUNCTIONS = [
   'lease_renew',
   'lease_renew_each',
   'lease_release',
+  'lease_release_each',
   'lease_release_nowait',
 ];
 /** A run also records its outcome. lease_run_finish calls the other two with the privileges of its caller. */

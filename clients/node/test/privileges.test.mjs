@@ -43,6 +43,17 @@ test('every kind of call is refused with the same GRANT, and works after it', as
   assert.deepEqual(await Promise.all(callAll(() => {})), Array(6).fill(true));
 });
 
+test('the GRANT is enough to release a lease whose fenced transaction is still open', async (t) => {
+  const own = await openWithout(t, 'fencing', 'lease_release_each, lease_release_nowait');
+  const client = await new pg.Client({ database, user: 'fencing' }).connect();
+  t.after(() => client.end());
+  await admin.query(await own.run('fenced', fail).catch(({ message }) => message.replace(/.*: run /, '')));
+  await client.query('BEGIN');
+  assert.equal(await own.run('fenced', { ttl: 600_000 }, (lease) => lease.fence(client)), true);
+  await client.query('COMMIT');
+  assert.equal(await own.run('fenced', { wait: 30_000 }, () => {}), true);
+});
+
 test('only a run needs to record, and it sees a GRANT that follows the connection', async (t) => {
   const own = await openWithout(t, 'unrecorded', 'lease_run_finish, lease_renew_all, lease_try_each');
   const plain = await Promise.all(

@@ -59,11 +59,22 @@ def test_printed_grant_is_enough_without_a_restart(admin, kind):
             refusal = pytest.raises(Error, leases.run, "k", pytest.fail, wait=wait).value
         assert grant_in(refusal) == (
             'GRANT EXECUTE ON FUNCTION "My Leases".lease_recovery_end, "My Leases".lease_release,'
-            f' "My Leases".lease_release_nowait, "My Leases".lease_renew_each TO {ROLE}'
+            ' "My Leases".lease_release_each, "My Leases".lease_release_nowait,'
+            f' "My Leases".lease_renew_each TO {ROLE}'
         )
         admin.execute(grant_in(refusal))
         assert leases.run("k", await_renewal, ttl=3)
     assert admin.execute("SELECT grants, last_end FROM leases").fetchall() == [(1, "released")]
+
+
+def test_printed_grant_is_enough_to_release_behind_a_fence(admin):
+    admin.execute('REVOKE EXECUTE ON ALL ROUTINES IN SCHEMA "My Leases" FROM PUBLIC')
+    admin.execute(f"GRANT EXECUTE ON FUNCTION lease_try, lease_fence TO {ROLE}")
+    with Leases(connect) as leases, connect() as db:
+        admin.execute(grant_in(pytest.raises(Error, leases.run, "k", pytest.fail).value))
+        assert leases.run("k", lambda lease: lease.fence(db), ttl=600)
+        db.commit()
+        until(lambda: admin.execute("SELECT FROM leases WHERE last_end = 'released'").rowcount)
 
 
 def test_attempts_that_share_a_batch_are_refused_too(admin):
