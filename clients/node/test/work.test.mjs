@@ -70,7 +70,8 @@ test('another spelling of oncePer is an error, and other unknown options and set
 test('an ambiguous period or start is refused with advice', async () => {
   for (const [advice, times] of [
     [/'1 month' or '1 min'$/, ['1M', ' 1 M\n', '1Y1M']],
-    [/decimal point/, ['1,5h', '0,5 days', 'PT1,5H']],
+    [/decimal point/, ['1,5h', '0,5 days', 'PT1,5H', '1,5:00']],
+    [/'00:01:30'/, ['1:30 min', '1 02:00 MIN']],
     [/each number a unit/, ['1h30', '1 hour 30\r\n', '1d12', '1 5 hours', '1 day 2']],
   ])
     for (const time of times)
@@ -85,7 +86,7 @@ test('an ambiguous period or start is refused with advice', async () => {
 test('other spellings of a period mean what they mean to the server', async () => {
   const withUnits = ['1 day', '1 mon', '1 Month', '15m', '15 MIN', '1.5h', '1h30m', '1H30M', '1m30', '3h00', '1000MS'];
   const others = ['03:00', '1 day 02:00', '1 02:00:00', '1-6', 'P1M', 'PT1M', 'P1DT2H', '@ 1 day, 2 hours', ' 1d\r\n'];
-  for (const oncePer of [...withUnits, ...others]) {
+  for (const oncePer of [...withUnits, ...others, '1M30S', '3h0.0', '0 3h', '@ 90']) {
     assert.equal(await leases.run(`every ${oncePer}`, { oncePer, zone: 'UTC' }, () => {}), true);
     assert.equal(await sql('SELECT period = $2 FROM lease_runs WHERE name = $1', `every ${oncePer}`, oncePer), true);
   }

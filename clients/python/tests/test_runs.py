@@ -68,6 +68,7 @@ def test_bad_options_fail_before_the_lease_is_taken(leases, options, error):
     [
         *((text, '"1 min" or "1 mon"') for text in ("1M", " 1 M ", "1y 1M", "1M 3h")),
         *((text, '"1h 30min" or "1.5h"') for text in ("1,5h", "0,5 h", "1h30", "1 day 3", "1 5h")),
+        ("1,5:00", '"1.5h"'),
         ("1:30 min", '"00:01:30"'),
     ],
 )
@@ -85,7 +86,7 @@ def test_ambiguous_period_is_refused_with_what_to_write(leases, option, text, re
         *((text, "90 min") for text in ("90m", "1h30m", "1H30M", "1.5h", "01:30", "PT1H30M")),
         *((text, "26 h") for text in ("1 day 02:00", "1 02:00:00", "1 day, 2:00:00", "@ 26 hours")),
         *((text, "90 s") for text in ("90", "1m30", "1M30S", "2 min -30 s", " 90 s\r\n")),
-        ("3h00", "3 h"),
+        *((text, "3 h") for text in ("3h00", "3h0.0", "0 3h")),
     ],
 )
 def test_unambiguous_period_keeps_its_meaning(leases, text, meaning):
