@@ -64,9 +64,10 @@ final class Connections {
     this.source = source;
     policy = source.policy;
     int seconds = Math.max(source.connectTimeout(), Timeouts.CONNECT_TIMEOUT_SECONDS);
-    connectTimeout = seconds * Timeouts.SECOND;
     // The call times out before the driver, so that its error can name the cause.
     connectSeconds = seconds + 1;
+    // Before the last host, the driver may try each unresponsive one with and without TLS.
+    connectTimeout = (seconds + 2L * connectSeconds * (source.hosts() - 1)) * Timeouts.SECOND;
     user = source.user();
     // Waiters may leave as many idle sessions as calls.
     idle = new Idle(Arrays.asList(source.identity, user), 2L * connections);

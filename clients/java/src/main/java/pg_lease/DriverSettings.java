@@ -24,6 +24,10 @@ final class DriverSettings {
     return value.matches("\\d{1,6}") ? Integer.parseInt(value) : 0;
   }
 
+  static int hosts(String url, Properties given) {
+    return parse(url, given).getProperty("PGHOST", "").split(",", -1).length;
+  }
+
   /** Returns the settings to connect to the URL with. */
   static Properties of(String url, Properties given, String user, String password, int seconds) {
     Properties settings = new Properties();
@@ -72,8 +76,7 @@ final class DriverSettings {
 
   /** Returns whether the driver would take any of several hosts, and so perhaps a standby. */
   private static boolean lacksTarget(String url, Properties given) {
-    Properties chosen = parse(url, given);
-    return chosen.getProperty("PGHOST", "").contains(",") && !chosen.containsKey(TARGET);
+    return hosts(url, given) > 1 && !parse(url, given).containsKey(TARGET);
   }
 
   /** Returns what the application has chosen in the URL, the properties or a service file. */

@@ -255,6 +255,17 @@ final class Pool extends Source {
   }
 
   @Override
+  int hosts() {
+    Object pool = target.object;
+    Object inner = Objects.requireNonNullElse(get(pool, "getDataSource"), pool);
+    if (inner instanceof PGSimpleDataSource simple) {
+      return simple.getServerNames().length;
+    }
+    return target.hikari != null && get(pool, "getDataSourceProperties") instanceof Properties given
+        ? DriverSettings.hosts(String.valueOf(get(pool, "getJdbcUrl")), given) : 1;
+  }
+
+  @Override
   Session borrowIfFree() {
     Hikari pool = target.hikari;
     Session borrowed = pool == null || pool.isFull()

@@ -39,6 +39,11 @@ abstract class Source {
     return 0;
   }
 
+  /** Returns how many hosts the driver may try for an own connection, or 1 if that is unknown. */
+  int hosts() {
+    return 1;
+  }
+
   /** Returns a borrowed connection that has just responded, or null if the pool has none free. */
   Session borrowIfFree() {
     return null;
@@ -91,6 +96,11 @@ abstract class Source {
       @Override
       int connectTimeout() {
         return DriverSettings.connectTimeout(url, new Properties());
+      }
+
+      @Override
+      int hosts() {
+        return DriverSettings.hosts(url, new Properties());
       }
 
       @Override

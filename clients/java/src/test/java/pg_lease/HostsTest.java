@@ -5,6 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
+import java.net.InetAddress;
+import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
@@ -89,6 +91,16 @@ final class HostsTest extends Fixture {
           "SELECT renewed_at > '" + now + "' FROM leases WHERE name = '" + lease.name() + "'");
     })));
     assertEquals(0L, sql(Server.url(next), "SELECT count(*) FROM leases WHERE state = 'held'"));
+  }
+
+  @Test
+  void jobGetsPastUnresponsiveHost() throws Exception {
+    ServerSocket hung = closing(new ServerSocket(0, 50, InetAddress.getLoopbackAddress()));
+    // A PGSimpleDataSource keeps its own timeouts, and by default has none for the login.
+    String url =
+        URL.replace("//", "//127.0.0.1:" + hung.getLocalPort() + ",") + "&socketTimeout=11";
+    List<Leases> machines = ways.stream().map(way -> closing(way.apply(url))).toList();
+    inThreads(machines.size(), i -> assertTrue(machines.get(i).run("job " + i, TTL, Lease::check)));
   }
 
   @ParameterizedTest
