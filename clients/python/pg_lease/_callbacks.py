@@ -1,10 +1,13 @@
 """Checks the functions that are passed to `run` and `exclusive`.
 
 Invariant: a function whose body would run without the lease, or not at all, raises TypeError.
+The futures that it returns finish under the lease.
 """
 
 import inspect
 from collections.abc import Callable
+from concurrent.futures import CancelledError, Future
+from contextlib import suppress
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, TypeVar
 
@@ -26,23 +29,39 @@ def require_plain(work: object) -> None:
         raise TypeError("the callback must be a plain function: async functions need pg_lease.aio")
 
 
-def require_done(result: object) -> None:
-    """Rejects a callback's result if its body has not run, and would run after the release."""
-    if isinstance(result, CoroutineType):
-        result.close()
+def work_in(result: object, *futures: type) -> list[Any]:
+    """Returns the futures in a callback's result. Rejects work that has not started."""
+    if result is None:
+        return []
+    parts = result if isinstance(result, list | tuple | set) else (result,)
+    if coroutines := [each for each in parts if isinstance(each, CoroutineType)]:
+        for each in coroutines:
+            each.close()
         raise TypeError("the callback returned a coroutine, which needs await and pg_lease.aio")
-    if isinstance(result, AsyncGeneratorType) or (
+    if isinstance(result, AsyncGeneratorType | map) or (
         isinstance(result, GeneratorType) and inspect.getgeneratorstate(result) == "GEN_CREATED"
     ):
         raise TypeError(
             "the callback returned a generator, which would run without the lease:"
             " consume it inside the callback"
         )
+    return [each for each in parts if isinstance(each, futures)]
+
+
+def wait_for_work(result: object) -> None:
+    """Waits for all futures in a callback's result, and then raises the first error."""
+    if futures := work_in(result, Future):
+        for future in futures:
+            with suppress(CancelledError):
+                future.exception()
+        for future in futures:
+            future.result()
 
 
 def deferred_body(result: object) -> object:
-    """Returns what `require_done` has to check. A generator expression is an ordinary result."""
-    return None if inspect.isgenerator(result) and result.__name__ == "<genexpr>" else result
+    """Returns what `work_in` has to check. A lazy expression is an ordinary result."""
+    is_expression = inspect.isgenerator(result) and result.__name__ == "<genexpr>"
+    return None if is_expression or isinstance(result, map) else result
 
 
 def naming(name: Names | Callable[..., Names]) -> Callable[..., Names]:

@@ -4,6 +4,7 @@ Renewals run in threads, so a busy event loop does not cause a loss.
 """
 
 import asyncio
+import concurrent.futures
 import functools
 import inspect
 import sys
@@ -16,7 +17,7 @@ from typing import Any, Self, Unpack
 from weakref import WeakKeyDictionary
 
 from ._acquisition import Method
-from ._callbacks import decorator, deferred_body, naming, require_done
+from ._callbacks import decorator, deferred_body, naming, work_in
 from ._clock import Job, Latch, after_round
 from ._db import fence
 from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP, numbered
@@ -75,6 +76,14 @@ async def _wait(latch: Latch) -> None:
         future = loop.create_future()
         latch.then(_in_loop(loop, lambda: None if future.done() else future.set_result(None)))
         await future
+
+
+async def _wait_for_all(futures: list[Any]) -> None:
+    """Raises the first error once all have finished. A cancellation is passed on to them."""
+    own = [asyncio.wrap_future(each) for each in futures]
+    await asyncio.gather(*own, return_exceptions=True)
+    for future in own:
+        future.result()
 
 
 def _bridge(db: Any) -> Callable[..., Awaitable[Any]] | None:
@@ -300,7 +309,8 @@ class Leases(BaseLeases):
             lease._begin_callback()
             outer = Lease._current.set(lease)
             try:
-                require_done(await work(lease))
+                if futures := work_in(await work(lease), asyncio.Future, concurrent.futures.Future):
+                    await _wait_for_all(futures)
                 lease._tenure.succeed()
             finally:
                 Lease._current.reset(outer)
