@@ -31,9 +31,15 @@ subtest 'a switchover' => sub {
 	$first->start;
 	like(leasectl('ls', \%both), qr/^0\|.*^job +held/ms, 'without a primary, ls reads a standby');
 	like(leasectl(qw(run other true), \%both), qr/^69\|\|.*read-only/, 'and run fails');
+	my $list = Lease::Ctl::start($first, qw(waiters --watch 100ms), \%both);
+	$list->prints(qr/^NAME/) or die $list->err;
 	$next->promote;
 	my $promoted = $next->safe_psql('postgres', 'SELECT now()');
 	Lease::Ctl::wait_for(sub { $job->ends(0) || $next->safe_psql('postgres', "SELECT renewed_at > '$promoted' FROM leases") eq 't' });
+	my $waiter = Lease::Ctl::start($next, qw(run job --wait forever true));
+	ok($list->prints(qr/^job +acquire/m), '--watch moves from a standby to the new primary');
+	$_->signal('TERM') for $list, $waiter;
+	$_->status for $list, $waiter;
 	append_to_file("$dir/end", '');
 	is($job->status, 0, 'a running job survives') or diag($job->err);
 	is($next->safe_psql('postgres', 'SELECT state FROM lease_runs'), 'succeeded', 'and is recorded on the new primary');

@@ -157,6 +157,9 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
             Poller poller;
             client.repeat([&] {
                 show(view, read_rows(boot_now() + list_timeout), line.has("json"), true);
+                // A standby lacks the primary's waiters, so the next refresh looks for the primary.
+                if (connection.seeks_primary && client.session().is_standby())
+                    client.session().close();
                 poller.wait({}, boot_now() + std::max(*period, 100 * millisecond));
             });
         }
