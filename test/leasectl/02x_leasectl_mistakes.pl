@@ -29,7 +29,8 @@ subtest 'an unset variable leaves an option without its value' => sub {
 };
 
 subtest 'no shell has expanded a name or key' => sub {
-	for my $text ('$(date +%F)', '$(date', 'release-${VERSION}', '`date +%F`', '$RELEASE', 'v$VERSION', '$CI_COMMIT_SHA-eu', 'app/$tag')
+	for my $text ('$(date +%F)', '$(date', 'release-${VERSION}', '`date +%F`', '$RELEASE', 'v$VERSION', '$CI_COMMIT_SHA-eu', 'app/$tag',
+		'app@$VERSION', '$git_sha1', '$ID')
 	{
 		like(leasectl('run', @$_, qw(-- true)), qr/^64\|\|leasectl: the (?:name|key) "\Q$text\E" was not expanded.*sh -c/, "run @$_")
 		  for [ 'job', '--once', $text ], [$text], [ 'job', '--also', $text ];

@@ -22,7 +22,7 @@ void refuse_unexpanded(const std::string &what, const std::string &text) {
         return;
     // $NAME counts only as a word of its own, because class names and hashes also contain "$".
     const std::regex unexpanded(
-        R"(\$[({]|`.+`|(^|[-_.:/ ])v?\$([A-Z_][A-Z0-9_]{2,}|[a-z_]{3,})($|[-.:/ ]))");
+        R"(\$[({]|`.+`|(^|[-_.:/@ ])v?\$([A-Z_][A-Z0-9_]+|[a-z_][a-z0-9_]{2,})($|[-.:/@ ]))");
     if (std::regex_search(text, unexpanded))
         throw Failure(exit_usage, what + " " + quoted(text) +
                                       " was not expanded, so it would never change: write its "
