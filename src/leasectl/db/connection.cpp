@@ -55,7 +55,7 @@ PGconn *open_with(Opener open, const ConnectionOptions &options, const char *nam
     Keywords keywords = keywords_of(options);
     keywords.add(name, value);
     keywords.add(nullptr, nullptr);
-    return open(keywords.names.data(), keywords.values.data(), 1);
+    return (*open)(keywords.names.data(), keywords.values.data(), 1);
 }
 
 ConnectResult connect(const ConnectionOptions &options) {
