@@ -34,6 +34,9 @@ class SendInvoices {
 
     void attempt(String url) throws Exception {
         lease = DriverManager.getConnection(url);
+        try (Statement statement = lease.createStatement()) {
+            statement.execute("SELECT pg_sleep_until(lease_recovery_end())"); // after a failover
+        }
         stopAt = System.nanoTime() + 25_000_000_000L;
         if (!call("lease_try('invoices', ?, '30 s')")) return; // another process does the job
         Thread renewals = new Thread(this::renew);

@@ -6,6 +6,7 @@ import { sendNext } from './invoices.mjs';
 const owner = `${os.hostname()}:${randomUUID()}`; // new for each attempt
 const lease = new pg.Client(); // only for the lease
 await lease.connect();
+await lease.query('SELECT pg_sleep_until(lease_recovery_end())'); // after a failover
 let stopAt = performance.now() + 25_000;
 
 const call = async (sql) => (await lease.query(`SELECT ${sql} AS result`, [owner])).rows[0].result;

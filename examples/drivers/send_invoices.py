@@ -4,6 +4,7 @@ from invoices import send_next
 
 owner = f"{socket.gethostname()}:{uuid.uuid4()}"  # new for each attempt
 lease = psycopg.connect(autocommit=True)  # only for the lease
+lease.execute("SELECT pg_sleep_until(lease_recovery_end())")  # after a failover
 stop_at = time.monotonic() + 25
 
 def call(function):

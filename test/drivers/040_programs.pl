@@ -1,5 +1,6 @@
 # The programs of examples/drivers, five times as fast. One of two processes does the job
 # and renews its lease. It stops when the lease is lost, and before the expiry if the server does not answer.
+# A job that is due after a failover is delayed.
 use strict;
 use warnings;
 use FindBin;
@@ -61,7 +62,7 @@ class Invoices {
 }
 JOB
 
-my $node = Lease::Node::make('programs');
+my $node = Lease::Node::make('programs', streaming => 1, 'lease.failover_grace' => '6 s');
 my %here = map { $_ => 1 } clients(map { $_->{client} } values %programs);
 my @all = map { { title => $_, %{ $programs{$_} } } } grep { $here{ $programs{$_}{client} } } sort keys %programs;
 my ($relay, $port) = Lease::Relay::start($node);
@@ -143,6 +144,18 @@ for my $p (@all)
 	cmp_ok((Time::HiRes::stat("$p->{dir}/steps"))[9], '<', $p->{look}->must('SELECT extract(epoch FROM expiry) FROM leases'), 'before the lease expires');
 }
 
-Lease::Node::unhurt($node);
-$node->stop;
+my $standby = Lease::Node::standby_of($node, 'standby');
+kill TERM => $relay;
+($relay, $ENV{PGPORT}) = Lease::Relay::start($standby);
+$node->stop('immediate');
+$standby->promote;
+start_all();
+for my $p (@all)
+{
+	append_to_file("$p->{dir}/done", '');
+	is(status($p->{running}), 0, "$p->{title}: a job that is due after a failover runs");
+}
+
+Lease::Node::unhurt($_) for $node, $standby;
+$standby->stop;
 done_testing();
