@@ -19,7 +19,6 @@ my $ttl = 3;    # seconds, unless a scenario says more
 my $start = 90;    # seconds in which a probe starts, also on a busy machine
 my $failover_grace = '12 s';
 
-sub failover_grace { return $failover_grace }
 sub ttl { return $ttl }
 sub time_to_start { return $start }
 
@@ -322,6 +321,7 @@ sub fail_over
 {
 	my ($self) = @_;
 	$self->sql("CALL lease_internal.configure('failover_grace', '$failover_grace')") if $ENV{HOSTED};
+	$self->{node}->append_conf('postgresql.conf', "lease.failover_grace = '$failover_grace'") if !$ENV{HOSTED};
 	$self->stop_server('immediate');
 	append_to_file($self->{node}->data_dir . '/standby.signal', '');
 	$self->start_server;
