@@ -209,7 +209,8 @@ class _Psycopg2Pool(_Pool):
         return Identity(settings, self._newest_user((*pool._pool, *pool._used.values())))
 
     def borrow(self) -> Handle:
-        db = self._get(clock() + timeouts.CONNECT_TIMEOUT)
+        # The call has to time out first, because only its error names the pool.
+        db = self._get(clock() + timeouts.CONNECT_TIMEOUT + 1)
         return db, lambda is_reusable: self.origin.putconn(db, close=not is_reusable)
 
     def _get(self, until: float) -> Any:
