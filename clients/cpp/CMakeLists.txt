@@ -1,7 +1,7 @@
 # Installs pg_lease.hpp with files for CMake and pkg-config, or offers the target pg_lease::pg_lease to a
 # project that fetches this folder.
 cmake_minimum_required(VERSION 3.14)
-project(pg_lease VERSION 1.10.0 LANGUAGES CXX)
+project(pg_lease VERSION 1.11.0 LANGUAGES CXX)
 
 find_package(PostgreSQL REQUIRED)
 find_package(Threads REQUIRED)

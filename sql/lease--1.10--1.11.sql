@@ -1,0 +1,2 @@
+-- Updates lease from 1.10 to 1.11.
+\echo Use "ALTER EXTENSION lease UPDATE TO '1.11'" to load this file. \quit
