@@ -17,7 +17,6 @@ use Time::HiRes qw(sleep time);
 
 my $ttl = 3;    # seconds, unless a scenario says more
 my $start = 90;    # seconds in which a probe starts, also on a busy machine
-my $failover_grace = '12 s';
 
 sub ttl { return $ttl }
 sub time_to_start { return $start }
@@ -315,13 +314,20 @@ sub stop_server { my ($self, $mode) = @_; delete $self->{look}; return $self->co
 sub start_server { my ($self) = @_; $self->control_server('start'); return $self->{look} = $self->session }
 sub restart_server { my ($self) = @_; $self->stop_server; return $self->start_server }
 
+sub set_failover_grace
+{
+	my ($self, $length) = @_;
+	return $self->sql("CALL lease_internal.configure('failover_grace', '$length')") if $ENV{HOSTED};
+	$self->{node}->append_conf('postgresql.conf', "lease.failover_grace = '$length'");
+	return $self->sql('SELECT pg_reload_conf()');
+}
+
 # Lets the server crash, restarts it as a standby, and promotes it. Returns the end of the recovery period, which the
 # scenario has to outlast.
 sub fail_over
 {
-	my ($self) = @_;
-	$self->sql("CALL lease_internal.configure('failover_grace', '$failover_grace')") if $ENV{HOSTED};
-	$self->{node}->append_conf('postgresql.conf', "lease.failover_grace = '$failover_grace'") if !$ENV{HOSTED};
+	my ($self, $length) = @_;
+	$self->set_failover_grace($length // '12 s');
 	$self->stop_server('immediate');
 	append_to_file($self->{node}->data_dir . '/standby.signal', '');
 	$self->start_server;
