@@ -24,7 +24,7 @@ Response failure(const char *sqlstate, const std::string &error) {
 Recording::Recording(Session &session, const Tenure &tenure, Renewals &renewals,
                      const Signals &signals, const Outcome &outcome)
     : session_(session), tenure_(tenure), renewals_(renewals), signals_(signals),
-      first_timeout_(std::min(renewal_timeout(tenure.ttl),
+      first_timeout_(std::min(slow_response_timeout(tenure.ttl),
                               outcome.is_success() ? response_timeout : failure_record_timeout)),
       give_up_at_(boot_now() + (outcome.interrupted_by != 0 ? release_timeout : record_timeout)),
       outage_deadline_(outcome.is_success() ? never : boot_now() + release_timeout) {}
@@ -81,7 +81,8 @@ void Recording::take_turns(const Statement &statement) {
         return;
     const Usec wait = failures_ == 0 ? first_timeout_ : 0;
     session_.send(statement,
-                  now + wait + std::clamp(renewal_timeout(tenure_.ttl), second, response_timeout));
+                  now + wait +
+                      std::clamp(slow_response_timeout(tenure_.ttl), second, response_timeout));
     turn_ = Turn::in_flight;
     cancel_at_ = failures_ == 0 ? now + wait : never;
     retry_at_ = now + record_retry_interval;

@@ -29,7 +29,7 @@ void Renewals::renew_if_due() {
     if (session_.state() == Session::State::idle && (renew_now_ || now >= tenure_.renew_at())) {
         renew_now_ = false;
         sent_at_ = now;
-        session_.send(renewal_of(tenure_), sent_at_ + renewal_timeout(tenure_.ttl));
+        session_.send(renewal_of(tenure_), sent_at_ + slow_response_timeout(tenure_.ttl));
     }
 }
 
