@@ -1,4 +1,5 @@
--- lease_run_check() warns about keys that are probably mistakes, and they still work.
+-- lease_run_check() warns about keys that are probably mistakes, and they still work. It also warns about
+-- a key whose last attempt was interrupted.
 CREATE EXTENSION lease;
 \set SHOW_CONTEXT never
 \pset format unaligned
@@ -18,5 +19,14 @@ SELECT warning_of(key), array_agg(to_json(key)::text ORDER BY place) FROM unnest
 SELECT lease_run_finish('job', lease_try_once('job', 'a', '1 h', 'daily'));
 SELECT due, warning_of(key) FROM lease_run_check('job', NULL, key => 'daily');
 SELECT warning IS NULL AS period_has_no_warning FROM lease_run_check('job', '1 h');
+
+-- If a process dies in the last attempt, only later calls can report that.
+RESET client_min_messages;
+SELECT lease_try_once('killed', 'a', '1 h', 'key') IS NOT NULL AS started;
+SELECT due, warning FROM lease_run_check('killed', NULL, key => 'key');
+SELECT lease_release('killed', 'a');
+SELECT due, warning FROM lease_run_check('killed', NULL, key => 'key');
+SELECT lease_try_once('killed', 'b', '1 h', 'key');
+SELECT due, warning FROM lease_run_check('killed', NULL, attempts => 2, key => 'key');
 DROP FUNCTION warning_of;
 DROP EXTENSION lease;
