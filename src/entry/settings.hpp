@@ -9,8 +9,8 @@ namespace lease {
 // Called once, from _PG_init().
 void define_settings();
 
-// Returns lease.max_ttl in microseconds, or 0 for no limit. Errors: 42501 in a session whose
-// connection options have tried to set it.
+// Returns lease.max_ttl in microseconds, or 0 for no limit. Errors: those of
+// require_intact_settings().
 Usec max_ttl();
 
 } // namespace lease

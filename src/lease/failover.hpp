@@ -17,6 +17,10 @@ extern double failover_grace_seconds; // lease.failover_grace
 // Returns the end of the period, or nullopt if none is in force. Do not call this on a standby.
 std::optional<Usec> failover_period_end();
 
+// A backend normally reloads its configuration only between statements. A waiter calls this
+// between its attempts, so that it notices when an operator shortens the period.
+void reload_settings_in_period();
+
 // Returns true if failover_period_end() has returned nullopt in this backend, which is final.
 bool failover_is_known_over();
 

@@ -165,6 +165,7 @@ while (time < $until)
 		sleep rand 60;    # Half of the faults come during the recovery period of the previous one.
 		$faults{$fault}->($primary);
 		($primary, $timeline) = settle($timeline);
+		ok(ask('SELECT lease_recovery_end()'), "$fault start a recovery period") if $fault eq 'switchovers';
 		$count{$fault}++;
 	}
 }

@@ -1,4 +1,5 @@
-# The setting failover_grace survives upgrades and moves, and a server that hides its timeline works without it.
+# The setting failover_grace survives upgrades and moves, and the script works on a server that refuses one of the functions
+# for detecting a promotion.
 use strict;
 use warnings;
 use FindBin;
@@ -26,6 +27,19 @@ sub grants
 	return $node->safe_psql($database, "SET ROLE tenant; SELECT lease_try('$name', 'me', '1 h')") eq 't';
 }
 
+# Returns SQL that replaces a function of the server, or the view that calls it, with one that raises an error.
+sub raising
+{
+	my ($function, $error) = @_;
+	my $body = "LANGUAGE plpgsql AS 'BEGIN RAISE $error; END'";
+	return qq{SET allow_system_table_mods = on; CREATE FUNCTION pg_catalog.fails() RETURNS boolean $body; ALTER VIEW pg_stat_activity RENAME TO hidden;
+		CREATE VIEW pg_catalog.pg_stat_activity AS SELECT * FROM hidden WHERE fails(); GRANT SELECT ON pg_stat_activity TO PUBLIC}
+	  if $function eq 'pg_stat_get_activity';
+	my $signature = $node->safe_psql('postgres', qq{SELECT format('(%s) RETURNS %s', pg_get_function_arguments(f), pg_get_function_result(f))
+		FROM CAST('$function' AS regproc) AS f});
+	return "ALTER FUNCTION $function RENAME TO hidden; CREATE FUNCTION pg_catalog.$function$signature $body";
+}
+
 for my $value ('00:00:00', '00:01:30', '00:00:30')
 {
 	$node->safe_psql('hosted', "CALL lease_internal.configure('failover_grace', '$value')");
@@ -46,12 +60,14 @@ like(run_script('hosted', 'lease-hosted', '-U', 'tenant'), qr/WARNING: +function
 
 my $dump = $node->basedir . '/dump';
 system_or_bail('pg_dump', '-f', $dump, $node->connstr('hosted'));
-my $replace = q{ALTER FUNCTION pg_current_wal_lsn RENAME TO hidden;
-	CREATE FUNCTION pg_catalog.pg_current_wal_lsn() RETURNS pg_lsn LANGUAGE plpgsql AS $$ BEGIN RAISE %s; END $$};
-my %hide = (
-	revoked => 'REVOKE EXECUTE ON FUNCTION pg_control_system, pg_control_checkpoint FROM PUBLIC',
-	unsupported => sprintf($replace, 'feature_not_supported'),
-	failing => sprintf($replace, 'internal_error'));
+my %hide = (unsupported => raising('pg_current_wal_lsn', 'feature_not_supported'));
+my %is_protected;
+for my $function (qw(pg_walfile_name pg_current_wal_lsn pg_control_system pg_control_checkpoint pg_last_wal_receive_lsn pg_stat_get_activity))
+{
+	$hide{"revoked_$function"} = "REVOKE EXECUTE ON FUNCTION $function FROM PUBLIC";
+	$hide{"raising_$function"} = raising($function, 'internal_error');
+	$is_protected{"${_}_$function"} = $function =~ /checkpoint|receive|activity/ for qw(revoked raising);
+}
 for my $how (sort keys %hide)
 {
 	for my $database ($how, "${how}_dump")
@@ -59,7 +75,7 @@ for my $how (sort keys %hide)
 		$node->safe_psql('postgres', "CREATE DATABASE $database OWNER tenant");
 		$node->safe_psql($database, $hide{$how});
 		system_or_bail('psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-o', '/dev/null', '-f', $dump, $node->connstr($database)) if $database ne $how;
-		is(run_script($database, 'lease-hosted', '-U', 'tenant'), '', "$database: the script runs with a hidden timeline") for 1 .. 2;
+		is(run_script($database, 'lease-hosted', '-U', 'tenant'), '', "$database: the script runs") for 1 .. 2;
 		$node->safe_psql($database, q{SET ROLE tenant; CALL lease_internal.configure('failover_grace', '1 h')});
 		ok(grants($database, 'before'), "$database: it grants");
 	}
@@ -88,7 +104,15 @@ EXCEPTION WHEN statement_too_complex THEN
 END $$;
 SELECT pg_temp.deepest();
 SQL
-ok(grants($_, 'after'), "$_ grants after a failover") for map { ($_, "${_}_dump") } sort keys %hide;
+for my $how (sort keys %hide)
+{
+	is(!grants($_, 'after'), !!$is_protected{$how}, "$_ " . ($is_protected{$how} ? 'is protected' : 'grants, because it hides its timeline')) for $how, "${how}_dump";
+}
+
+# Fences rely on this function too, so the script must not install without it.
+$node->safe_psql('postgres', 'CREATE DATABASE without_recovery OWNER tenant');
+$node->safe_psql('without_recovery', 'REVOKE EXECUTE ON FUNCTION pg_is_in_recovery FROM PUBLIC');
+like(run_script('without_recovery', 'lease-hosted', '-U', 'tenant'), qr/permission denied for function pg_is_in_recovery/, 'the script names a function that it needs');
 
 Lease::Node::unhurt($node);
 $node->stop;

@@ -70,8 +70,6 @@ sub continues
 }
 
 is($new->safe_psql($_, q{SET lease.failover_grace = 0; SELECT lease_try('lost', 'rival', '30 s')}), 'f', "$_: even a superuser's SET does not end the period") for @forms;
-$new->safe_psql('hosted', "CALL lease_internal.configure('failover_grace', '$_')") for '1 h', '0';
-continues('a change of the setting');
 $new->restart;
 continues('a restart');
 $new->stop('immediate');

@@ -1,9 +1,10 @@
-# Only a promotion that may have lost leases starts the period of failover_grace, and it is counted from the promotion.
+# Every promotion starts the period of failover_grace, and nothing else does. It is counted from the promotion.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
+use Lease::Clock;
 use Lease::Node;
 use Lease::Session;
 use PostgreSQL::Test::Utils;
@@ -65,51 +66,60 @@ subtest 'no promotion' => sub {
 	}
 };
 
-subtest 'a switchover' => sub {
-	promote('fast');
-	ok(grants('extension'), 'the extension starts no period');
-	ok(!grants('hosted'), 'the hosted script cannot tell');
-	# The shutdown checkpoint then begins a segment, as it does with archive_mode.
-	promote('fast', sub { $node->safe_psql('postgres', 'SELECT pg_switch_wal()') });
-	ok(grants('extension'), 'nor after a second one');
+sub starts_period
+{
+	my (@how) = @_;
+	my $before = $node->safe_psql('postgres', 'SELECT now()');
+	promote(@how);
+	is($node->safe_psql($_, "SELECT lease_recovery_end() > timestamptz '$before' + '30 s'"), 't', "$_: a whole period starts") for @forms;
+	return ok(!grants('extension') && !grants('hosted'), 'both forms refuse');
+}
+
+subtest 'a switchover' => \&starts_period, 'fast';
+subtest 'a switchover during a period' => \&starts_period, 'fast';
+
+# In the next two cases, the standby's WAL ends with a shutdown checkpoint, as in a switchover.
+subtest 'a crash just after a restart' => \&starts_period, 'immediate', sub {
+	my ($standby) = @_;
+	$node->stop;
+	$standby->append_conf('postgresql.conf', "primary_conninfo = ''");
+	$standby->reload;
+	$node->start;
 };
 
-subtest 'a clean shutdown that the standby has missed' => sub {
-	promote('fast', sub { Lease::Node::cut_off($node, @_) });
+subtest 'a crash recovery in single-user mode, as by Patroni' => sub {
+	my $standby = Lease::Node::standby_of($node, 'single');
+	$node->stop('immediate');
+	$standby->stop('immediate');
+	unlink $standby->data_dir . '/standby.signal';
+	IPC::Run::run([ 'postgres', '--single', '-D', $standby->data_dir, 'postgres' ], '<', \undef, '>&', \my $log) or BAIL_OUT('no single-user mode');
+	$standby->set_standby_mode;
+	$standby->start;
+	$node = $standby;
+	$node->promote;
 	ok(!grants($_), "$_: it starts a period") for @forms;
 };
 
-subtest 'a switchover during a period' => sub {
-	my $next = Lease::Node::standby_of($node, 'next');
-	$next->backup('last');
-	my $last = Lease::Server->new('last');
-	$last->init_from_backup($next, 'last', has_streaming => 1);
-	$last->start;
-	$node->stop('immediate');
-	$next->promote;
-	my $end = $next->safe_psql('extension', 'SELECT lease_recovery_end()');
-	$next->wait_for_catchup($last, 'replay', $next->lsn('flush'));
-	$next->stop;
-	$node = $last;
-	$node->promote;
-	is($node->safe_psql('extension', 'SELECT lease_recovery_end()'), $end, 'the period continues');
-	isnt($end, '', 'there was one');
-};
-
-subtest 'a timeline that begins with a new segment' => sub {
-	promote('immediate', sub { $node->wait_for_catchup(@_, 'replay', $node->safe_psql('postgres', 'SELECT pg_switch_wal()')) });
-	ok(!grants('extension'), 'it starts a period');
+subtest 'a switchover to a standby whose clock is ahead' => sub {
+	my $clock = Lease::Clock->new;
+	my $old = $clock->make_node('behind', streaming => 1);
+	$clock->advance(-40);
+	$old->safe_psql('postgres', q{SELECT lease_try('job', 'holder', '30 s')});
+	my $new = Lease::Node::standby_of($old, 'ahead');
+	$old->stop;
+	$new->promote;
+	is($new->safe_psql('postgres', q{SELECT state, lease_try('job', 'rival', '30 s') FROM leases}), 'expired|f', 'a lease that looks expired is refused');
+	$new->stop;
 };
 
 subtest 'an archive recovery that ends without a promotion' => sub {
 	$node->stop('immediate');
+	utime 0, 0, glob $node->data_dir . '/pg_wal/*.history';
 	$node->append_conf('postgresql.conf', "restore_command = 'false'");
 	$node->set_recovery_mode;
 	$node->start;
 	$node->poll_query_until('postgres', 'SELECT NOT pg_is_in_recovery()');
-	my $history = $node->data_dir . '/pg_wal/*.history';
-	utime 0, 0, glob $history;
-	ok(!grants('extension'), 'it starts a period, whose time comes from the WAL');
+	ok(!grants('extension'), 'it starts a period');
 };
 
 subtest 'the WAL of the promotion is gone' => sub {
