@@ -75,12 +75,19 @@ class Log:
 class Backoff:
     """Decides when to retry a failed statement, and logs only the first error of an outage."""
 
-    __slots__ = ("_log", "_min_pause", "_since", "_verb")
+    __slots__ = ("_log", "_max_pause", "_min_pause", "_since", "_verb")
 
-    def __init__(self, log: Log, verb: str, min_pause: float = timeouts.ACQUIRE_BACKOFF) -> None:
+    def __init__(
+        self,
+        log: Log,
+        verb: str,
+        min_pause: float = timeouts.ACQUIRE_BACKOFF,
+        max_pause: float = timeouts.MAX_BACKOFF,
+    ) -> None:
         self._log = log
         self._verb = verb
         self._min_pause = min_pause
+        self._max_pause = max_pause
         self._since: float | None = None
 
     def end(self) -> None:
@@ -97,5 +104,5 @@ class Backoff:
             self._since = now
             self._log.warn(self._verb, f"could not {self._verb} {what}: {one_line(error)}")
             return now
-        pause = min((now - self._since) / 4, (deadline - now) / 10, timeouts.MAX_BACKOFF)
+        pause = min((now - self._since) / 4, (deadline - now) / 10, self._max_pause)
         return (now + max(pause, self._min_pause)) // timeouts.BACKOFF_TICK * timeouts.BACKOFF_TICK
