@@ -20,7 +20,9 @@ async def lock_order(order: int) -> AsyncIterator[aio.Lease]:
 
 
 @app.exception_handler(NotAcquired)
-async def conflict(request: Request, error: NotAcquired) -> Response:
+async def refuse(request: Request, error: NotAcquired) -> Response:
+    if error.recovery_end:  # the database grants no leases for a while after a failover
+        return Response(status_code=HTTPStatus.SERVICE_UNAVAILABLE)
     return Response(status_code=HTTPStatus.CONFLICT)
 
 

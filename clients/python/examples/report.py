@@ -8,5 +8,7 @@ def report(lease: Lease) -> None:
 
 
 leases = Leases("dbname=jobs")  # Leases() uses PGHOST, PGDATABASE and so on
-if not leases.run("daily-report", report, once_per="1 day", zone="Europe/Berlin", attempts=3):
-    print("not due, or another process is running the job")
+if not leases.run(
+    "daily-report", report, once_per="1 day", zone="Europe/Berlin", attempts=3, wait=7200
+):
+    print("not due, or another process is still running the job")

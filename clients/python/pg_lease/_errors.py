@@ -5,8 +5,9 @@ Pickled errors refer to this module and its names, so they must stay as they are
 
 import logging
 from contextlib import suppress
+from datetime import datetime
 from functools import cache
-from typing import Any
+from typing import Any, cast
 
 log = logging.getLogger("pg_lease")
 
@@ -35,9 +36,14 @@ class Lost(Error):
 
 
 class NotAcquired(Error):
-    """The lease did not become available within `wait`."""
+    """The lease did not become available within `wait`.
+
+    recovery_end: When the server will grant leases again, if it is recovering from a failover, and
+        otherwise None. It is an aware datetime, by this machine's clock.
+    """
 
     __module__ = "pg_lease"
+    recovery_end: datetime | None = None
 
 
 class Unconnected(Error):
@@ -127,6 +133,13 @@ def mark_as_timeout(error: Exception) -> Exception:
     if type(error).__module__.startswith("psycopg") and not isinstance(error, Error):
         _add_base(error, Error)
     return error
+
+
+def as_outage(driver: Any, message: str) -> Exception:
+    """Returns an error that any handler of an outage catches: an OperationalError and an Error."""
+    error: Any = mark_as_timeout(driver.errors.CannotConnectNow(message))
+    error.sqlstate = "57P03"
+    return cast(Exception, error)
 
 
 def _can_come_from_loss(error: BaseException) -> bool:

@@ -1,39 +1,56 @@
 """What the process knows about the server's recovery period, during which no lease is granted.
 
-Invariant: this only explains refusals. A job is delayed by the response to its own attempt.
+Invariant: an operator can shorten the period, so only the response to a call's own attempt delays
+that call or makes it fail.
 """
 
 import math
+from datetime import UTC, datetime, timedelta
+from typing import NamedTuple
 
 from ._clock import clock
 
 
-def reason(seconds: float) -> str:
-    return (
-        f"the server grants no leases for another {math.ceil(seconds)} s,"
-        " because it is recovering from a failover or crash"
-    )
+class RecoveryPeriod(NamedTuple):
+    """The period, as a refused attempt has reported it."""
+
+    ends_at: float  # This is a time of `clock`.
+
+    @property
+    def end(self) -> datetime:
+        return datetime.now(UTC) + timedelta(seconds=self.ends_at - clock())
+
+    @property
+    def reason(self) -> str:
+        seconds = math.ceil(max(self.ends_at - clock(), 1))
+        return (
+            f"the server grants no leases for another {seconds} s,"
+            " because it is recovering from a failover or crash"
+        )
+
+    def refusal(self, title: str) -> str:
+        return f"{title} was not acquired: {self.reason}"
 
 
 class Recovery:
-    """Any thread may use it. It has no lock, because a race can only repeat a warning."""
+    """Any thread may use it. Without a lock, a race can only repeat a warning or an attempt."""
 
     def __init__(self) -> None:
-        self._ends_at = 0.0
+        self.latest: RecoveryPeriod | None = None  # The latest response has reported this period.
+        self.noted_at = 0.0  # That response arrived at this time.
         self._quiet_until = 0.0
 
-    def note(self, seconds_left: float) -> None:
-        """Stores what the latest refused attempt has reported, which is zero outside a period."""
-        self._ends_at = clock() + seconds_left
+    def note(self, period: RecoveryPeriod | None) -> None:
+        self.latest, self.noted_at = period, clock()
 
-    def refusal(self, title: str) -> str | None:
-        """Returns the message for a refused call, or None outside a period."""
-        left = self._ends_at - clock()
-        return f"{title} was not acquired: {reason(left)}" if left > 0 else None
+    def current(self) -> RecoveryPeriod | None:
+        """Returns the latest period, unless its end has passed."""
+        period = self.latest
+        return period if period and clock() < period.ends_at else None
 
-    def claim_warning(self) -> bool:
+    def claim_warning(self, period: RecoveryPeriod) -> bool:
         """Returns true for the one refused call of each period that has to log the reason."""
-        is_due = self._quiet_until <= clock() < self._ends_at
+        is_due = self._quiet_until <= clock() < period.ends_at
         if is_due:
-            self._quiet_until = self._ends_at
+            self._quiet_until = period.ends_at
         return is_due

@@ -19,6 +19,7 @@ from ._db.statements import ONE, SEVERAL, Statements, elements
 from ._errors import ONE_ROLE, Error, one_line
 from ._events import History, Kind
 from ._process import Process
+from ._recovery import RecoveryPeriod
 from ._runs import Run
 from ._timeouts import Timing, interval
 
@@ -64,11 +65,14 @@ class Tenure:
     owner: str = field(init=False)
     parameters: dict[str, Any] = field(init=False)  # All statements take these parameters.
     threads: set[int] = field(init=False)  # These threads have used the lease.
+    keep: float | None = field(init=False)  # A delay makes this shorter than the option.
     schema: str = ""
     fenced: FencedTransaction | None = None  # This transaction was fenced most recently.
     last_error: BaseException | None = None  # The last attempt or renewal failed with this.
+    recovery: RecoveryPeriod | None = None  # The last attempt was refused in this period.
 
     state: State = "acquiring"
+    was_refused: bool = False  # The server has refused an attempt.
     was_held: bool = False  # The lease was granted, and its renewals started.
     was_used: bool = False  # The application received the lease.
     is_handed_over: bool = False
@@ -109,6 +113,7 @@ class Tenure:
             "token": None,  # Several leases have a list of tokens.
         }
         self.threads = {threading.get_ident()}
+        self.keep = self.timing.keep
 
     @property
     def title(self) -> str:

@@ -375,7 +375,7 @@ class Leases(BaseLeases):
         """
         lease = await self._acquire("acquire", name, *checked(ttl, wait, keep, grace))
         if isinstance(lease, Tenure):
-            raise not_acquired(lease)
+            raise not_acquired(lease, lease.recovery)
         return lease
 
     async def release_all(self, owner: str) -> list[str]:

@@ -45,7 +45,9 @@ def outcome(hold: Callable[[], bool]) -> str:
     """Returns how the call of the library ended."""
     try:
         return "done" if hold() else "busy"
-    except (NotAcquired, GivenUp):
+    except NotAcquired as why:
+        return f"recovering {why.recovery_end.timestamp()}" if why.recovery_end else "busy"
+    except GivenUp:
         return "busy"
     except Lost as why:
         complain(why)

@@ -76,7 +76,7 @@ class Jobs:
 
     def read(self) -> None:
         for order, *words in map(str.split, sys.stdin):
-            if order in ("run", "borrow", "release_all"):
+            if order in ("run", "acquire", "borrow", "release_all"):
                 self.start(words[0], partial(getattr(self, order), *words))
             elif order == "cancel":
                 self.cancelled.add(words[0])
@@ -119,6 +119,10 @@ class Jobs:
                 tell("did", job)
 
         return self.leases.run(names_in(name), work, **options_in([*options]))
+
+    def acquire(self, job: str, name: str, *options: str) -> bool:
+        with self.leases.acquire(names_in(name), **options_in([*options])):
+            return True
 
     def obey(self, job: str, order: str, lease: Lease) -> None:
         if order == "fail":

@@ -32,7 +32,7 @@ class Jobs:
         os._exit(0)
 
     def dispatch(self, order: str, job: str = "", *words: str) -> None:
-        if order in ("run", "borrow", "release_all"):
+        if order in ("run", "acquire", "borrow", "release_all"):
             self.start(job, partial(getattr(self, order), job, *words))
         elif order == "cancel":
             self.tasks[job].cancel()
@@ -62,6 +62,10 @@ class Jobs:
                     tell("did", job)
 
         return await self.leases.run(names_in(name), work, **options_in([*options]))
+
+    async def acquire(self, job: str, name: str, *options: str) -> bool:
+        async with self.leases.acquire(names_in(name), **options_in([*options])):
+            return True
 
     async def obey(self, job: str, order: str, lease: Lease) -> None:
         if order == "fail":

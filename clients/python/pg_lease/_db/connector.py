@@ -21,6 +21,7 @@ class Connector:
 
     def __init__(self, source: Source, policy: Policy, process: Process) -> None:
         self.blocks_process = False  # This is copied from the driver of the latest session.
+        self.driver = source.driver  # So is this module, which a function may have chosen.
         self._source = source
         self._policy = policy
         self._process = process
@@ -96,7 +97,7 @@ class Connector:
             raise Unconnected(redacted(message) if is_invalid_dsn else message, state) from error
         if not self._first:
             self._user, self._first = session.user, identity
-        self.blocks_process = session.driver.blocks_process
+        self.blocks_process, self.driver = session.driver.blocks_process, session.driver.module
         return session
 
     def _inspect(self, session: Session, timeout: int) -> None:
