@@ -17,7 +17,9 @@ F = TypeVar("F")
 W = TypeVar("W")
 
 _PARENTHESES = 'exclusive needs parentheses and a name, as in @leases.exclusive("report")'
-_ANY_ARGUMENTS = {inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD}
+# These methods mark a task of Celery, Huey, Dramatiq, Taskiq, Procrastinate and Django.
+_TASK_MARKS = {"apply_async", "call_local", "send_with_options", "kiq", "defer_async", "aenqueue"}
+_RAY_MARKS = {"remote", "options", "bind"}  # Each of these alone is a common name.
 
 
 def require_plain(work: object) -> None:
@@ -29,8 +31,8 @@ def require_plain(work: object) -> None:
         raise TypeError("the callback must be a plain function: async functions need pg_lease.aio")
 
 
-def work_in(result: object, *futures: type) -> list[Any]:
-    """Returns the futures in a callback's result. Rejects work that has not started."""
+def work_in(result: object, *futures: type[Any]) -> list[Any]:
+    """Returns the futures in a callback's result, unless cancelled. Rejects unstarted work."""
     if result is None:
         return []
     parts = result if isinstance(result, list | tuple | set) else (result,)
@@ -45,7 +47,7 @@ def work_in(result: object, *futures: type) -> list[Any]:
             "the callback returned a generator, which would run without the lease:"
             " consume it inside the callback"
         )
-    return [each for each in parts if isinstance(each, futures)]
+    return [each for each in parts if isinstance(each, futures) and not each.cancelled()]
 
 
 def wait_for_work(result: object) -> None:
@@ -85,7 +87,7 @@ def decorator(name: object, wrap: Callable[[F], W]) -> Callable[[F], W]:
         function = arguments[0] if len(arguments) == 1 and not keywords else None
         if callable(function) and not _has_task(function):
             return wrap(arguments[0])
-        order = "put @leases.exclusive(..) directly above def, below the decorator of a task queue"
+        order = "put @leases.exclusive(..) below the decorator of a task queue"
         raise TypeError(f"{_PARENTHESES}; {order}" if callable(name) else order)
 
     return decorate
@@ -97,20 +99,7 @@ def _has_task(work: Any) -> bool:
 
 
 def _is_task(work: object) -> bool:
-    """Returns true for an object that wraps a function, and has a second way to call it.
-
-    That is any public method that takes arbitrary arguments, such as `delay(*args, **kwargs)`.
-    Workers run the function inside such an object, and never see a wrapper around it.
-    """
-    if not callable(work) or inspect.isroutine(work):
-        return False
-    attributes = getattr(work, "__dict__", {}).values()
-    if not hasattr(work, "__wrapped__") and not any(map(inspect.isfunction, attributes)):
-        return False
-    # A proxy reports the class of its target.
-    methods = inspect.getmembers_static(work.__class__, inspect.isfunction)
-    return any(
-        _ANY_ARGUMENTS <= {each.kind for each in inspect.signature(method).parameters.values()}
-        for name, method in methods
-        if not name.startswith("_")
-    )
+    """Workers run the function inside a task, and never see a wrapper around it."""
+    # Celery's proxy reports the class of its task.
+    names = {*dir(work.__class__), *getattr(work, "__dict__", ())}
+    return not names.isdisjoint(_TASK_MARKS) or names >= _RAY_MARKS

@@ -10,7 +10,7 @@ import inspect
 import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from contextvars import ContextVar
 from types import TracebackType
 from typing import Any, Self, Unpack
@@ -81,9 +81,12 @@ async def _wait(latch: Latch) -> None:
 async def _wait_for_all(futures: list[Any]) -> None:
     """Raises the first error once all have finished. A cancellation is passed on to them."""
     own = [asyncio.wrap_future(each) for each in futures]
+    # The job has cancelled these itself, unless they have another outcome.
+    over = {f for f in own if f.done() or (isinstance(f, asyncio.Task) and f.cancelling())}
     await asyncio.gather(*own, return_exceptions=True)
     for future in own:
-        future.result()
+        with suppress(asyncio.CancelledError) if future in over else nullcontext():
+            future.result()
 
 
 def _bridge(db: Any) -> Callable[..., Awaitable[Any]] | None:

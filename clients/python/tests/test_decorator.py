@@ -4,8 +4,15 @@ import asyncio
 import functools
 from unittest import mock
 
+import click
+import django_tasks
+import dramatiq
+import joblib
+import procrastinate
 import pytest
+import taskiq
 from celery import Celery, shared_task
+from dramatiq.brokers.stub import StubBroker
 from huey import MemoryHuey, crontab
 
 from pg_lease import Lease, aio
@@ -41,8 +48,13 @@ class Counted:
     def reset(self):
         self.calls = 0
 
+    def count_for(self, *args, **kwargs):
+        pass
+
 
 class Job:
+    remote = "origin"
+
     def __call__(self):
         return name_of_lease()
 
@@ -77,6 +89,21 @@ def test_decorator_above_that_of_a_task_queue_is_refused(leases, queue):
         pytest.raises(TypeError, each.exclusive, task).match(PARENTHESES)
 
 
+def test_tasks_of_other_queues_are_refused_too(leases):
+    def job():
+        pass
+
+    tasks = (
+        dramatiq.actor(job, broker=StubBroker()),
+        procrastinate.Blueprint().task(job),
+        taskiq.InMemoryBroker().task(job),
+        django_tasks.task(name_of_lease),
+    )
+    for task in tasks:
+        pytest.raises(TypeError, leases.exclusive("k"), task).match(BELOW)
+        pytest.raises(TypeError, leases.exclusive, task).match(PARENTHESES)
+
+
 def test_decorator_below_that_of_a_task_queue_gives_workers_the_lease(leases, celery):
     job, huey = leases.exclusive("k")(name_of_lease), MemoryHuey()
     assert celery.task(bind=True, shared=False)(job).apply().get() == "k"
@@ -105,11 +132,27 @@ def test_task_fails_if_the_parentheses_are_missing(leases, celery, is_async, is_
         Job().__call__,
         staticmethod(name_of_lease),
         mock.Mock(return_value="k"),
+        mock.Mock(wraps=name_of_lease),
+        mock.MagicMock(side_effect=name_of_lease),
+        mock.create_autospec(name_of_lease, side_effect=name_of_lease),
     ],
     ids=lambda function: type(function).__name__,
 )
 def test_other_callables_can_be_decorated(leases, function):
     assert leases.exclusive("k")(function)() == "k"
+
+
+def test_commands_of_a_click_group_run_under_the_lease(leases):
+    group = click.group()(lambda: None)
+    group.command("show")(name_of_lease)
+    assert leases.exclusive("k")(group)(["show"], standalone_mode=False) == "k"
+
+
+def test_cache_below_the_decorator_never_stores_a_skipped_call(leases, tmp_path):
+    job = leases.exclusive("k")(joblib.Memory(tmp_path, verbose=0).cache(name_of_lease))
+    with leases.acquire("k"):
+        assert job() is None
+    assert job() == "k"
 
 
 def test_methods_can_be_decorated(leases):

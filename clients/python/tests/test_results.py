@@ -1,7 +1,7 @@
 """A callback returns work that has not finished, or has not even started."""
 
 import asyncio
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
 
 import pytest
 
@@ -46,6 +46,73 @@ def test_tasks_finish_under_the_lease_even_after_a_failure():
     with pytest.raises(RuntimeError, match="one item"):
         asyncio.run(aio.Leases().run("k", work, once="key"))
     assert (seen, outcomes()) == (["held"], ["failed"])
+
+
+@pytest.mark.parametrize("is_awaited", [False, True])
+def test_task_that_the_job_has_cancelled_cleans_up_under_the_lease(is_awaited):
+    async def tick():
+        try:
+            await asyncio.Event().wait()
+        finally:
+            seen.append(await asyncio.to_thread(sql, "SELECT state FROM leases"))
+
+    async def work(_):
+        task = asyncio.create_task(tick())
+        await asyncio.sleep(0)
+        task.cancel()
+        if is_awaited:
+            await asyncio.wait([task])
+        return task
+
+    seen = []
+    assert asyncio.run(aio.Leases().run("k", work, once="key"))
+    assert (seen, outcomes()) == (["held"], ["succeeded"])
+
+
+def test_futures_that_the_job_has_cancelled_are_no_failure(leases):
+    async def work(_):
+        group = asyncio.gather(asyncio.Event().wait())
+        group.cancel()
+        await asyncio.wait([group])
+        return [group, future]
+
+    future = Future()
+    future.cancel()
+    assert leases.run("k", lambda _: [future], once="threads")
+    assert asyncio.run(aio.Leases().run("k", work, once="asyncio"))
+    assert outcomes() == ["succeeded", "succeeded"]
+
+
+def test_future_that_is_cancelled_after_the_return_fails_the_job(leases):
+    class Cancelling(Future):
+        def exception(self):  # The library is now waiting.
+            self.cancel()
+
+    async def work(_):
+        task = asyncio.create_task(asyncio.Event().wait())
+        asyncio.get_running_loop().call_soon(task.cancel)
+        return task
+
+    pytest.raises(CancelledError, leases.run, "k", lambda _: Cancelling(), once="threads")
+    pytest.raises(asyncio.CancelledError, asyncio.run, aio.Leases().run("k", work, once="asyncio"))
+    assert outcomes() == ["failed", "failed"]
+
+
+def test_task_that_fails_while_it_is_cancelled_fails_the_job():
+    async def tick():
+        try:
+            await asyncio.Event().wait()
+        finally:
+            fail()
+
+    async def work(_):
+        task = asyncio.create_task(tick())
+        await asyncio.sleep(0)
+        task.cancel()
+        return task
+
+    pytest.raises(RuntimeError, asyncio.run, aio.Leases().run("k", work, once="key"))
+    assert outcomes() == ["failed"]
 
 
 def test_loss_cancels_a_returned_task():
