@@ -126,3 +126,18 @@ func TestLossOfNestedLeasesCancelsTheOuterCallbackToo(t *testing.T) {
 		s.is(outer.end(nil), lease.ErrLost)
 	}, "pgx/v5")
 }
+
+// slowRenewals makes each renewal keep its row locked for longer than the renewal and statement timeouts together.
+const slowRenewals = `ALTER FUNCTION lease_renew_each RENAME TO renew_quickly;
+	CREATE FUNCTION lease_renew_each(text[], text[], interval[], bigint[]) RETURNS boolean[] LANGUAGE plpgsql AS $$
+	DECLARE renewed boolean[] := renew_quickly($1, $2, $3, $4);
+	BEGIN PERFORM pg_sleep(18) WHERE renewed[1]; RETURN renewed; END $$`
+
+func TestLongTTLIsRenewedSoonAndRidesOutASlowCommit(t *testing.T) {
+	test(t, func(s *stage) {
+		s.exec(slowRenewals)
+		held := s.hold("job", 10*time.Minute)
+		s.awaitRenewal("job")
+		s.is(held.ctx.Err(), nil)
+	}, "pgx/v5")
+}
