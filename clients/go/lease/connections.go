@@ -166,7 +166,9 @@ func (c *connections) with(ctx context.Context, req request, call func(*session)
 		isOld := s.statements > 0 || s.isBorrowed
 		err = s.prepare(ctx, statementTimeout)
 		if err == nil {
-			c.first.CompareAndSwap(nil, s.server)
+			if c.first.CompareAndSwap(nil, s.server) && c.source.own != nil {
+				closeUnusedSessionsOf(s.server.Database)
+			}
 			err = call(s)
 		}
 		mayRetry := isOld && s.isBroken && !hasMoved(err) && retries < c.source.maxStale()

@@ -32,6 +32,21 @@ type idleConnections struct {
 	suspectBefore instant         // A session that has been idle since before this instant may be dead.
 }
 
+// connected has a key for each *idleConnections of the process that has opened a session and still has any.
+var connected sync.Map
+
+// closeUnusedSessionsOf closes that database's idle sessions in every Leases that neither holds nor awaits a lease. Each
+// new Leases calls it once, because a program that opens one for each job and closes none would otherwise fill the server.
+func closeUnusedSessionsOf(database string) {
+	connected.Range(func(key, _ any) bool {
+		ic := key.(*idleConnections)
+		ic.closeWhile(func(s *session) bool {
+			return ic.tenures.Load() == 0 && (s.server == nil || s.server.Database == database)
+		})
+		return true
+	})
+}
+
 // A queuePosition receives a session, or the pool's error.
 type queuePosition = chan callResult[*session]
 
@@ -105,11 +120,18 @@ func (ic *idleConnections) assign(s *session, p purpose) {
 // own.
 func (ic *idleConnections) add(s *session, p purpose) {
 	ic.mutex.Lock()
-	ic.count++
+	ic.countNew(s)
 	ic.assign(s, p)
 	ic.closeAndUnlock(func(old *session) bool {
 		return p != forWait && ic.isSuspect(old) && (p != forRecord || len(ic.idle) > 1) || ic.isSurplus(old)
 	})
+}
+
+func (ic *idleConnections) countNew(s *session) {
+	ic.count++
+	if !s.isBorrowed {
+		connected.Store(ic, nil)
+	}
 }
 
 // adopt keeps a new session for the next caller.
@@ -175,7 +197,7 @@ func (ic *idleConnections) oldestIdle() *session {
 // replaceIdle closes the idle sessions, and keeps a new one instead.
 func (ic *idleConnections) replaceIdle(s *session) {
 	ic.mutex.Lock()
-	ic.count++
+	ic.countNew(s)
 	ic.closeAndUnlock(func(*session) bool { return true })
 	ic.put(s)
 }
@@ -271,6 +293,8 @@ func (ic *idleConnections) closeAndUnlock(condition func(*session) bool) {
 	}
 	if len(ic.idle) > 0 {
 		ic.sweeper.set(afterMaxSleep)
+	} else if ic.count == 0 {
+		connected.Delete(ic)
 	}
 	ic.mutex.Unlock()
 	for _, s := range borrowed {

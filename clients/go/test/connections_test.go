@@ -293,3 +293,20 @@ func TestPgxPreparesOnlyOnAConnectionInSteadyUse(t *testing.T) {
 		s.equal(preparedAfter(20), "2")
 	}, "pgx/v5")
 }
+
+func TestLeasesForEachJobThatAreNeverClosedDoNotFillTheServer(t *testing.T) {
+	test(t, func(s *stage) {
+		dsn := "user=" + s.role("CONNECTION LIMIT 10")
+		s.leases = s.open(dsn)
+		running := s.hold("running", time.Minute)
+		var all []*lease.Leases
+		for range 30 {
+			all = append(all, s.open(dsn))
+		}
+		for _, s.leases = range all {
+			s.is(s.run("job"), nil)
+		}
+		s.is(running.end(nil), nil)
+		s.equal(s.log(), "")
+	})
+}
