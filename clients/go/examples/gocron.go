@@ -11,14 +11,15 @@ import (
 	"lease"
 )
 
-// A Locker is for gocron.WithDistributedLocker. gocron does not tell a job of a loss.
+// A Locker is for gocron.WithDistributedLocker. It records each tick as a run, so that one machine runs the job even if
+// a failover delays it. gocron does not tell a job of a loss, nor the Locker of a job's error.
 type Locker struct {
 	Leases *lease.Leases
-	Keep   time.Duration // longer than the clocks of the machines differ, and shorter than the time between two runs
+	Step   time.Duration // All ticks are multiples of this, which is at most an hour. For cron lines, it is a minute.
+	Wait   time.Duration // Set it for a daily or monthly job, which an outage or a deployment would otherwise lose.
 }
 
-// Lock fails if another machine has the job, which gocron then skips. It uses Run, which delays a job that is due
-// right after a failover, where Acquire would skip it on every machine.
+// Lock fails if another machine has this tick, which gocron then skips.
 func (locker Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	l, held := lock{make(chan struct{}), make(chan error, 1)}, make(chan struct{})
 	go func() {
@@ -26,7 +27,7 @@ func (locker Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) 
 			close(held)
 			<-l.unlocked
 			return nil
-		}, lease.Keep(locker.Keep))
+		}, lease.OncePer(locker.Step), lease.Wait(locker.Wait))
 	}()
 	select {
 	case <-held:

@@ -42,5 +42,5 @@ func SendInvoicesDaily(ctx context.Context, leases *lease.Leases, pool *pgxpool.
 			}
 			return lease.FinishPgx(ctx, l, tx)
 		})
-	}, lease.OncePer(24*time.Hour), lease.Zone("Europe/Berlin"), lease.Attempts(3))
+	}, lease.OncePer(24*time.Hour), lease.Zone("Europe/Berlin"), lease.Attempts(3), lease.Wait(time.Hour))
 }

@@ -9,20 +9,36 @@ import (
 	"time"
 )
 
-// This file handles the recovery period after a failover or crash, in which the server grants no lease.
+// This file handles the recovery period after a failover or crash, in which the server grants no lease. An operator can
+// shorten the period, so only the response to an attempt decides the outcome of a call.
 //
-// Invariant: a job that is due in that period is delayed, and then runs on one machine.
+// Invariant: Run never reports the period as ErrNotAcquired. It delays a job with OncePer and no wait, and otherwise fails.
 
-// A recoveryPeriod is the latest period that an attempt has reported. Any goroutine may use it.
-type recoveryPeriod struct {
-	end, warnedUntil atomic.Int64 // Both are instants.
+// A recoveryState is what all calls of a Leases know about the period. Any goroutine may use it.
+type recoveryState struct {
+	isRuledOut  atomic.Bool  // The latest attempt reported no period, and no call has lost the server since.
+	warnedUntil atomic.Int64 // This is the instant at which the latest period in the log ends.
 }
 
-// A recoveryError is an ErrNotAcquired whose reason is the period.
-type recoveryError string
+// A recoveryError says that the period has refused a call.
+type recoveryError struct {
+	end   time.Time
+	text  string
+	class error // It is ErrNotAcquired, or has the SQLSTATE of an outage.
+}
 
-func (e recoveryError) Error() string { return string(e) }
-func (recoveryError) Unwrap() error   { return ErrNotAcquired }
+func (e *recoveryError) Error() string { return e.text }
+func (e *recoveryError) Unwrap() error { return e.class }
+
+// RecoveryEnd reports whether Acquire or Run failed because the server grants no leases for a while after a failover or
+// crash, and when that period ends. A web server can then respond with 503 and Retry-After, instead of 409.
+func RecoveryEnd(err error) (end time.Time, isRecovering bool) {
+	var refusal *recoveryError
+	if errors.As(err, &refusal) {
+		return refusal.end, true
+	}
+	return time.Time{}, false
+}
 
 // cutRecoveryEnd removes the prefix of withRecoveryEnd from a response. end is 0 unless a period was in force.
 func cutRecoveryEnd(response string) (result string, end instant) {
@@ -39,61 +55,82 @@ func describeRecovery(end instant) string {
 	return fmt.Sprintf("the server grants no leases for another %d s, because it is recovering from a failover or crash", seconds)
 }
 
-// noteRecoveryEnd stores what the latest attempt has reported, also for the waiters that queue inside this process.
+// noteRecoveryEnd stores what an attempt has reported, also for the waiters that queue inside this process.
 func (a *acquisition) noteRecoveryEnd(end instant) {
-	a.recoveryEnd = end
-	if end != 0 {
-		a.metRecovery = true
-		a.leases.recovery.end.Store(int64(end))
-	}
+	a.recoveryEnd, a.needsLastAttempt = end, false
+	a.leases.recovery.isRuledOut.Store(end == 0)
 }
 
-// refusal returns the error of a call that has reached its limit. It also logs a period once, because applications tend to ignore
-// ErrNotAcquired.
-func (a *acquisition) refusal() error {
-	period := &a.leases.recovery
-	end, at := period.end.Load(), int64(now())
-	if at >= end {
-		return a.notAcquired()
+// noteOutage runs when a call has lost the server, which may come back in a period.
+func (a *acquisition) noteOutage() {
+	a.needsLastAttempt = true
+	a.leases.recovery.isRuledOut.Store(false)
+}
+
+// recoveryRefusal returns the error of a call whose last attempt came in a period. It also logs each period once,
+// because applications tend to ignore ErrNotAcquired.
+func (a *acquisition) recoveryRefusal() error {
+	text := fmt.Sprintf("lease %s was not acquired: %s", quoteNames(a.Names), describeRecovery(a.recoveryEnd))
+	if a.leases.recovery.warnedUntil.Swap(int64(a.recoveryEnd)) <= int64(now()) {
+		a.leases.log.warn(text)
 	}
-	err := recoveryError(fmt.Sprintf("lease %s was not acquired: %s", quoteNames(a.Names), describeRecovery(instant(end))))
-	if period.warnedUntil.Swap(end) <= at {
-		a.leases.log.warn(err.Error())
+	err := &recoveryError{end: time.Now().Add(a.recoveryEnd - now()), text: text, class: stateError{"57P03", text}}
+	if a.isFromAcquire {
+		err.class = ErrNotAcquired
 	}
 	return err
 }
 
-// isJobWithoutWait reports whether a period delays the call. Every other call has its own limit.
-func (a *acquisition) isJobWithoutWait() bool { return !a.isFromAcquire && a.options.wait == 0 }
+// isScheduledJob reports whether a period delays the call. Any other call has its own limit, or may be serving a request.
+func (a *acquisition) isScheduledJob() bool { return a.options.run.every != nil && a.options.wait == 0 }
 
-// attemptAfterRecovery makes the only attempt of a job, and repeats it at the end of each period that refuses it.
-// Waiting on the server instead would run a short job on every machine, one after the other.
-func (a *acquisition) attemptAfterRecovery() error {
-	for isFirst := true; ; isFirst = false {
-		if err := a.retry(a.attemptAndWait); a.recoveryEnd == 0 || !errors.Is(err, ErrNotAcquired) {
+// acquireAfterRecovery repeats the attempt of a scheduled job until it is granted or skipped. The run's record lets only
+// one machine run the job, however late the others wake.
+func (a *acquisition) acquireAfterRecovery() error {
+	names := quoteNames(a.Names)
+	a.leases.log.warnThrottled("delay "+names, fmt.Errorf("lease %s is delayed: %s", names, describeRecovery(a.recoveryEnd)))
+	for {
+		a.until = max(a.recoveryEnd, now()) + delayedOutageTimeout
+		a.sleepWhileDelayed()
+		goesOn := false
+		err := a.retry(func() error {
+			refusal := a.attemptOnce()
+			if !errors.Is(refusal, ErrNotAcquired) {
+				return refusal
+			}
+			var err error
+			if goesOn, err = a.staysDelayed(); err != nil {
+				return err
+			}
+			return refusal
+		})
+		if !goesOn {
+			// Keep counts from the grant, so at its full length it would make every machine skip the next period.
+			a.options.keep = max(a.options.keep-(now()-a.began), min(a.options.keep, minDelayedKeep))
 			return err
 		}
-		if isFirst {
-			names := quoteNames(a.Names)
-			a.leases.log.warnThrottled("delay "+names, fmt.Errorf("lease %s is delayed: %s", names, describeRecovery(a.recoveryEnd)))
-		}
-		a.components.connections.endTenure() // A borrowed connection goes back to its pool meanwhile.
-		sleep(a.ctx.Done(), a.recoveryEnd)
-		a.components.connections.tenures.Add(1)
-		a.began = now()
-		a.until = a.began
 	}
 }
 
-// outlastRivals holds the lease of a delayed job until the other machines, which wake at the same moment, have been
-// refused.
-func (a *acquisition) outlastRivals() error {
-	if !a.metRecovery || !a.isJobWithoutWait() {
-		return nil
+func (a *acquisition) sleepWhileDelayed() {
+	wakeAt := now() + delayedRetryInterval
+	if a.recoveryEnd != 0 {
+		wakeAt = min(a.recoveryEnd, now()+recoveryCheckInterval)
 	}
-	sleep(a.ctx.Done(), now()+a.options.delayedStartPause())
-	if err := a.Err(); err != nil {
+	a.components.connections.endTenure() // A borrowed connection goes back to its pool meanwhile.
+	sleep(a.ctx.Done(), wakeAt)
+	a.components.connections.tenures.Add(1)
+}
+
+// staysDelayed reports whether a delayed job that was just refused should try again.
+func (a *acquisition) staysDelayed() (bool, error) {
+	if a.recoveryEnd != 0 {
+		return true, nil
+	}
+	var response string
+	err := a.components.connections.call(a.ctx, a.newRequest(forCall), func(s *session) (err error) {
+		response, err = s.execute(a.ctx, a.options.attemptTimeout(), a.staysDelayedStatement(now()-a.began))
 		return err
-	}
-	return a.ctx.Err()
+	})
+	return response == "true", err
 }

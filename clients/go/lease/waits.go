@@ -39,7 +39,9 @@ func newWaits(config config, canConnect bool) *waits {
 	return w
 }
 
-// awaitFront returns when the acquisition is first in its queue. The caller must call leave, even after an error.
+// awaitFront returns when the acquisition is first in its queue. If the wait ends before that, it returns an
+// ErrNotAcquired, unless the server may be in a recovery period, which the caller's attempt then has to find out. The
+// caller must call leave, even after an error.
 func (w *waits) awaitFront(a *acquisition) (leave func(), err error) {
 	key, isFirst := strings.Join(a.Names, "\x00"), make(chan struct{})
 	w.mutex.Lock()
@@ -52,8 +54,8 @@ func (w *waits) awaitFront(a *acquisition) (leave func(), err error) {
 	w.mutex.Unlock()
 	if hasOthers {
 		if _, isAtFront := receive(a.ctx, isFirst, a.until-now()); !isAtFront {
-			if err = a.ctx.Err(); err == nil {
-				err = a.refusal()
+			if err = a.ctx.Err(); err == nil && a.leases.recovery.isRuledOut.Load() {
+				err = a.notAcquired()
 			}
 		}
 	}

@@ -79,13 +79,13 @@ func TestOneOfThreeSchedulersOfGocronRunsAJob(t *testing.T) {
 	test(t, func(s *stage) {
 		var ran, skipped atomic.Int64
 		for range 3 {
-			scheduler := must(gocron.NewScheduler(gocron.WithDistributedLocker(examples.Locker{Leases: s.open(""), Keep: time.Hour})))
+			scheduler := must(gocron.NewScheduler(gocron.WithDistributedLocker(examples.Locker{Leases: s.open(""), Step: time.Hour})))
 			must(scheduler.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), gocron.NewTask(func() { ran.Add(1) }),
 				gocron.WithName("job"), gocron.WithEventListeners(gocron.AfterLockError(func(uuid.UUID, string, error) { skipped.Add(1) }))))
 			scheduler.Start()
 			defer scheduler.Shutdown()
 		}
-		s.until(func() bool { return ran.Load()+skipped.Load() == 3 && s.state("job") == "cooling" })
+		s.until(func() bool { return ran.Load()+skipped.Load() == 3 && s.runs() == "succeeded" })
 		s.equal(ran.Load(), "1")
 	}, "pgx/v5")
 }
@@ -95,7 +95,7 @@ func TestLockerOfGocronLogsAJobThatAnErrorSkips(t *testing.T) {
 	var written strings.Builder
 	log.SetOutput(&written)
 	defer log.SetOutput(os.Stderr)
-	_, err := examples.Locker{Leases: must(lease.Open("pgx/v5", "dbname=missing"))}.Lock(background, "job")
+	_, err := examples.Locker{Leases: must(lease.Open("pgx/v5", "dbname=missing")), Step: time.Minute}.Lock(background, "job")
 	if sqlstate(err) != "3D000" || !strings.Contains(written.String(), `skipping job "job": `+err.Error()) {
 		t.Errorf("got %v, and the log has %q", err, written.String())
 	}

@@ -17,6 +17,8 @@ import (
 
 var fenced sync.Map // the transactions that the order "fence" has left open, by ID
 
+var recoveryEnd func(error) (time.Time, bool) // recovery.go sets it
+
 // many runs jobs in one process, by the orders of the input.
 func many() {
 	var settings []lease.Setting
@@ -44,6 +46,8 @@ func many() {
 			ctx, cancel := context.WithCancel(context.Background())
 			jobs[words[1]], cancels[words[1]] = make(chan string, 16), cancel
 			go runJob(ctx, words[1], strings.Split(words[2], ","), words[3:], jobs[words[1]])
+		case "acquire":
+			go acquire(words[1], words[2], seconds(strings.TrimPrefix(words[3], "wait=")))
 		case "borrow":
 			jobs[words[1]] = make(chan string, 1)
 			go keepConnection(words[1], borrow, jobs[words[1]])
@@ -62,6 +66,18 @@ func many() {
 			jobs[words[1]] <- words[0]
 		}
 	}
+}
+
+func acquire(id, name string, wait time.Duration) {
+	l, err := leases.Acquire(context.Background(), name, ttl, lease.Wait(wait))
+	if err == nil {
+		err = l.Release()
+	}
+	result := outcome(err)
+	if end, isRecovering := recoveryEnd(err); isRecovering && result == "busy" {
+		result = fmt.Sprintf("recovering %.3f", float64(end.UnixMilli())/1000)
+	}
+	tell("end " + id + " " + result)
 }
 
 func keepConnection(id string, borrow func() (func(), error), orders <-chan string) {
