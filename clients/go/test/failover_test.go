@@ -1,13 +1,17 @@
 package test
 
 import (
+	"database/sql"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/google/uuid"
 
 	"lease"
 )
@@ -107,4 +111,80 @@ func TestJobsFollowASwitchoverToTheSecondHost(t *testing.T) {
 	}
 	p.equal(p.query("SELECT string_agg(DISTINCT state, ' ') FROM leases"), "free")
 	p.is(p.run("new", lease.Wait(patience)), nil)
+}
+
+// Each Pgpool passes all reads to the standby, so that no host ever claims to be the primary.
+const pgpoolSettings = `listen_addresses = '127.0.0.1'
+port = %[1]d
+socket_dir = '%[2]s'
+pcp_listen_addresses = ''
+pcp_socket_dir = '%[2]s'
+pid_file_name = '%[2]s/pid'
+logdir = '%[2]s'
+pool_passwd = ''
+num_init_children = 8
+backend_clustering_mode = 'streaming_replication'
+sr_check_user = 'postgres'
+backend_hostname0 = '127.0.0.1'
+backend_port0 = %[3]s
+backend_weight0 = 0
+backend_hostname1 = '127.0.0.1'
+backend_port1 = %[4]s
+backend_weight1 = 1
+`
+
+// startPgpool returns the port of a new Pgpool for both servers, and a function that stops it.
+func (p *pair) startPgpool() (port int, stop func()) {
+	program, err := exec.LookPath("pgpool")
+	if err != nil {
+		program = "/usr/sbin/pgpool"
+	}
+	listener, folder := must(net.Listen("tcp", "127.0.0.1:0")), p.TempDir()
+	port = listener.Addr().(*net.TCPAddr).Port
+	listener.Close()
+	file := filepath.Join(folder, "pgpool.conf")
+	p.is(os.WriteFile(file, fmt.Appendf(nil, pgpoolSettings, port, folder, p.primary, p.standby), 0o600), nil)
+	pgpool := exec.Command(program, "-n", "-f", file, "-F", os.DevNull)
+	p.is(pgpool.Start(), nil)
+	stop = func() { pgpool.Process.Signal(os.Interrupt); pgpool.Wait() }
+	p.Cleanup(stop)
+	db := must(sql.Open("pgx/v5", fmt.Sprint("dbname=postgres port=", port)))
+	defer db.Close()
+	p.until(func() bool {
+		var isReadOnly string
+		return db.QueryRow("SHOW transaction_read_only").Scan(&isReadOnly) == nil && isReadOnly == "on"
+	})
+	return port, stop
+}
+
+func TestJobsRunIfNoPgpoolClaimsToBeThePrimary(t *testing.T) {
+	t.Parallel()
+	p := startPair(t)
+	first, stopFirst := p.startPgpool()
+	second, _ := p.startPgpool()
+	runJobs := func() {
+		for _, driver := range listDrivers {
+			p.connect(driver, fmt.Sprintf("dbname=postgres host=127.0.0.1,127.0.0.1 port=%d,%d", first, second))
+			for _, option := range []lease.Option{lease.Also(), lease.Once(uuid.NewString())} {
+				p.is(p.run("job", option), nil)
+				p.leases.Close() // The next job has to connect again.
+			}
+		}
+	}
+	runJobs()
+	stopFirst()
+	runJobs()
+}
+
+func TestFullPrimaryIsNotReplacedByItsStandby(t *testing.T) {
+	t.Parallel()
+	p := startPair(t)
+	p.exec("CREATE ROLE limited LOGIN CONNECTION LIMIT 1")
+	full := p.pool("user=limited")
+	p.is(full.Ping(), nil)
+	p.awaitStandby()
+	for _, driver := range []string{"pgx/v5", "postgres"} {
+		p.connect(driver, p.keywords()+"user=limited")
+		p.equal(sqlstate(p.run("job")), "53300")
+	}
 }
