@@ -15,18 +15,16 @@ public:
           claim_(names, options, components_.events.default_log), until_(after(wait)),
           may_wait_(wait > 0s) {}
 
-    // Like acquire(), but a recovery period delays a job that has no wait.
+    // Like acquire(), but also returns nothing if the run is not due. A recovery period delays a
+    // periodic job that has no wait. Any other call may be serving a request, so it throws.
     std::shared_ptr<Tenure> acquire_for_job(Run *run) {
-        may_delay_ = !may_wait_;
-        return acquire(run);
+        is_job_ = true;
+        run_ = run;
+        return acquire();
     }
 
-    // Returns whether other machines may have delayed the same job, and are about to wake.
-    bool has_delayed_rivals() const { return may_delay_ && has_met_recovery_; }
-
-    // Returns nothing if the server refuses the lease, if the run is not due, or after
-    // Leases::stop().
-    std::shared_ptr<Tenure> acquire(Run *run = nullptr) {
+    // Returns nothing if the server refuses the lease, or after Leases::stop().
+    std::shared_ptr<Tenure> acquire() {
         std::shared_ptr<Tenure> tenure;
         const Finally unless_granted([&] {
             if (tenure)
@@ -35,19 +33,26 @@ public:
             if (may_be_held_)
                 release();
         });
-        if (run != nullptr && !is_due(*run))
+        if (run_ != nullptr && !is_due(*run_))
             return nullptr;
-        if (may_wait_ && !wait_until_first()) {
-            warn_of_recovery();
-            return nullptr;
-        }
+        if (may_wait_ && !wait_until_first() && !components_.recovery.is_possible())
+            return nullptr; // Otherwise, even a waiter that never came first makes an attempt.
         if (claim_.keep)
             check_keep();
         if (const auto sent = attempt_until_granted())
             tenure = std::make_shared<Tenure>(std::move(claim_), *sent, components_.events);
-        else
-            warn_of_recovery();
+        else if (recovery_end_ != 0s)
+            report_recovery();
         return {tenure}; // This must be a copy, because unless_granted still reads it.
+    }
+
+    // Returns the error for a caller that acquire() has refused.
+    NotAcquired refusal() const {
+        if (recovery_end_ == 0s)
+            return NotAcquired("not available: " + claim_.title +
+                               " (query the view leases to see if it is held)");
+        return NotAcquired(recovery_refusal(claim_.title, recovery_end_),
+                           std::chrono::system_clock::now() + (recovery_end_ - now()));
     }
 
 private:
@@ -82,41 +87,55 @@ private:
     std::optional<Instant> attempt_until_granted() {
         for (;;) {
             const Response response = retry([this] { return confirmed(attempt_in_order()); });
-            if (may_be_held_ && !stop_.is_set())
-                return response.sent;
-            if (may_delay_ && response.recovery_end != 0s && !stop_.is_set()) {
-                delay_until(response.recovery_end);
-                continue;
-            }
-            if (stop_.is_set() || now() >= until_)
+            if (stop_.is_set())
                 return std::nullopt;
+            if (may_be_held_)
+                return response.sent;
+            if (delay(response.recovery_end))
+                continue;
+            // Only a plain attempt can tell whether a wait has ended within a recovery period.
+            if (now() >= until_ && !(has_blocked_ && components_.recovery.is_possible())) {
+                recovery_end_ = response.recovery_end;
+                return std::nullopt;
+            }
             watch_for_deadlock();
             if (!permit_)
                 permit_.emplace(components_.waits);
         }
     }
 
-    // Sleeps without a connection. Waiting on the server instead would run a short job on every
-    // machine, one after the other.
-    void delay_until(Instant end) {
+    // Sleeps without a connection, and returns true, if a periodic job has to repeat its refused
+    // attempt: during a recovery period, and afterwards while another period of the job is running.
+    bool delay(Instant recovery_end) {
+        const bool is_recovering = recovery_end != 0s;
+        if (may_wait_ || run_ == nullptr || !run_->is_periodic() || !(is_recovering || is_delayed_))
+            return false;
         if (!std::exchange(is_delayed_, true))
             components_.events.warn(claim_.log, "delay " + claim_.title,
-                                    claim_.title + " is delayed: " + describe_recovery(end));
-        wait_for(-1, end, &stop_);
+                                    claim_.title +
+                                        " is delayed: " + describe_recovery(recovery_end));
+        retry_until_ = std::max(recovery_end, now()) + delayed_outage_timeout;
+        if (is_recovering)
+            wait_for(-1, std::min(recovery_end, now() + recovery_check_interval), &stop_);
+        else if (retry([this] { return run_->check_delayed(claim_, new_request()); }).is_true())
+            wait_for(-1, now() + delayed_poll_interval, &stop_);
+        else
+            return false;
+        return true;
     }
 
-    void warn_of_recovery() {
-        if (may_delay_ || stop_.is_set())
-            return;
-        const auto refusal = components_.recovery.refusal(claim_.title);
-        if (refusal && components_.recovery.should_warn())
-            components_.events.warn(claim_.log, "recovery", *refusal);
+    void report_recovery() {
+        const std::string message = recovery_refusal(claim_.title, recovery_end_);
+        if (is_job_)
+            throw Error(message, "57P03");
+        if (components_.recovery.should_warn(recovery_end_))
+            components_.events.warn(claim_.log, "recovery", message);
     }
 
-    // Retries a step through an outage until the wait ends. After a lost response it continues for
+    // Retries a step through an outage until retry_until_. After a lost response it continues for
     // the in-doubt timeout, because the same owner gets the same token if it was granted the lease.
     Response retry(const std::function<Response()> &step) {
-        Instant last = until_;
+        Instant last = retry_until_;
         while (!stop_.is_set()) {
             const Instant began = now();
             Response response = step();
@@ -125,7 +144,9 @@ private:
                 backoff_.reset();
             if (response.is_ok() || stop_.is_set())
                 return response;
-            if (response.is_missing() && last == until_ && now() >= last)
+            if (response.kind != Response::Kind::no_slot) // The outage may be a failover.
+                components_.recovery.set_possible(true);
+            if (response.is_missing() && last == retry_until_ && now() >= last)
                 last = now() + claim_.timeouts.in_doubt_timeout();
             if (response.is_permanent() || now() >= last)
                 response.or_throw();
@@ -183,6 +204,7 @@ private:
                 return refusal;
             return may_block && now() < until_ ? wait_on(session) : try_on(session);
         };
+        has_blocked_ = may_block;
         const bool was_in_doubt = std::exchange(may_be_held_, true);
         Response response =
             may_block || was_in_doubt
@@ -193,10 +215,10 @@ private:
             claim_.server = response.server;
             warn_of_open_transaction();
         }
-        if (response.recovery_end != 0s) {
-            has_met_recovery_ = true;
-            components_.recovery.note_end(response.recovery_end);
-        }
+        if (response.is_ok() && !may_block)
+            components_.recovery.set_possible(response.recovery_end != 0s);
+        if (was_in_doubt && response.recovery_end != 0s && response.value.empty())
+            release(); // A recovery period refuses even the holder.
         may_be_held_ =
             response.is_ok() ? !response.value.empty() : was_in_doubt || response.is_in_doubt();
         return response;
@@ -222,7 +244,11 @@ private:
         Response response = session.query(claim_.statements->attempt, values, deadline, &stop_);
         if (!may_wait_ || response.sqlstate != "42501")
             return with_recovery_end(std::move(response));
-        values.emplace_back(interval(0s)); // The role may be allowed to wait, but not to try.
+        // The role may be allowed to wait, but not to try.
+        response = with_recovery_end(session.query(recovery_statement, {}, deadline, &stop_));
+        if (!response.is_ok() || response.recovery_end != 0s)
+            return response;
+        values.emplace_back(interval(0s));
         return session.query(claim_.statements->wait, values, deadline, &stop_);
     }
 
@@ -282,15 +308,18 @@ private:
     Claim claim_;
     const Instant until_; // The wait ends at this time.
     const bool may_wait_;
+    Instant retry_until_ = until_; // An outage is retried until this time.
+    Instant recovery_end_ = 0s;    // It is zero unless a recovery period has refused the call.
+    bool is_job_ = false;
+    Run *run_ = nullptr;
     std::shared_ptr<Queue> queue_;
     std::optional<Queue::Slot> position_;
     std::optional<Waits::Permit> permit_;
     Backoff backoff_{acquire_backoff, max_backoff};
     std::shared_ptr<Nesting::Wait> deadlock_watch_;
     bool has_waited_ = false;
-    bool may_delay_ = false;
+    bool has_blocked_ = false; // The last attempt waited in the server's queue.
     bool is_delayed_ = false;
-    bool has_met_recovery_ = false; // An attempt came in a recovery period.
     // The lease has been granted, or an attempt is in doubt.
     bool may_be_held_ = false;
 };

@@ -35,8 +35,11 @@ public:
 
     // Acquires the lease, calls `work` while renewing it, and releases it. Returns false without
     // calling `work` if another owner holds the lease. Throws Lost if the lease was lost before
-    // `work` returned. In the server's recovery period after a failover, a call without a wait
-    // sleeps until that period has ended, or until stop().
+    // `work` returned.
+    //
+    // In the server's recovery period after a failover, it throws Error with SQLSTATE 57P03, unless
+    // options.wait outlasts the period. Only a job with once_per and no wait is delayed instead: it
+    // sleeps until the period has ended, or until stop().
     //
     // With once or once_per, it also returns false if the job has succeeded already or has no
     // attempts left. Recording a success is retried while the lease lasts, for up to an hour or
@@ -65,19 +68,13 @@ public:
 
     // Acquires the lease, or returns an empty result if it is not available.
     [[nodiscard]] OptionalLease try_acquire(const Names &names, const Options &options = {}) const {
-        return obtain(names, options, options.wait.value_or(Duration::zero()));
+        return obtain(names, options, /*is_required=*/false);
     }
 
     // Waits for the lease, even across a server restart. Throws NotAcquired when options.wait runs
     // out, or after stop().
     [[nodiscard]] Lease acquire(const Names &names, const Options &options = {}) const {
-        const auto shared = shared_; // See open().
-        auto lease = obtain(names, options, options.wait.value_or(Options::forever));
-        if (lease)
-            return std::move(*lease);
-        const std::string title = detail::title_of(names.all());
-        throw NotAcquired(shared->components().recovery.refusal(title).value_or(
-            "not available: " + title + " (query the view leases to see if it is held)"));
+        return std::move(*obtain(names, options, /*is_required=*/true));
     }
 
     // Releases all leases of an owner, and returns their names. It does not stop that owner's code.
@@ -86,8 +83,8 @@ public:
         return query("SELECT pg_catalog.unnest(@.lease_release_all($1))", {owner}).or_throw().cells;
     }
 
-    // Cancels all current and future waiters, without affecting held leases. It is safe to call
-    // from a signal handler.
+    // Cancels all current and future waiters and delayed jobs, without affecting held leases. It is
+    // safe to call from a signal handler.
     void stop() const noexcept { shared_->stop.set(); }
 
     // Cancels all waiters, and signals the loss of every held lease. Each lease stays held on the
@@ -117,35 +114,29 @@ private:
         return shared_;
     }
 
-    std::optional<Lease> obtain(const Names &names, const Options &options, Duration wait) const {
+    std::optional<Lease> obtain(const Names &names, const Options &options,
+                                bool is_required) const {
         if (detail::Run::is_requested(options))
             throw Error("the options once and once_per need run(), which records the job's outcome",
                         "22023");
         const auto shared = open();
-        if (const auto tenure = detail::Acquisition(*shared, names, options, wait).acquire())
+        const Duration wait = options.wait.value_or(is_required ? Options::forever : Duration());
+        detail::Acquisition acquisition(*shared, names, options, wait);
+        if (const auto tenure = acquisition.acquire())
             return Lease(shared, tenure);
+        if (is_required)
+            throw acquisition.refusal();
         return std::nullopt;
     }
 
-    // After a recovery period, this holds the lease until the other machines have been refused.
     static std::optional<Lease> obtain_for_job(const std::shared_ptr<detail::Shared> &shared,
                                                const Names &names, const Options &options,
                                                detail::Run *job) {
-        using namespace detail;
-        Acquisition acquisition(*shared, names, options, options.wait.value_or(Duration::zero()));
-        const auto tenure = acquisition.acquire_for_job(job);
-        if (!tenure)
-            return std::nullopt;
-        Lease lease(shared, tenure);
-        if (acquisition.has_delayed_rivals()) {
-            const auto keep = std::exchange(lease.scope_->keep, std::nullopt);
-            wait_for(-1, after(tenure->claim.timeouts.delayed_start_pause()), &shared->stop);
-            if (shared->stop.is_set())
-                return std::nullopt;
-            lease.check();
-            lease.scope_->keep = keep;
-        }
-        return lease;
+        const Duration wait = options.wait.value_or(Duration::zero());
+        if (const auto tenure =
+                detail::Acquisition(*shared, names, options, wait).acquire_for_job(job))
+            return Lease(shared, tenure);
+        return std::nullopt;
     }
 
     bool run_once(const Names &names, const Options &options,

@@ -40,7 +40,17 @@ public:
 // Thrown by acquire() when the wait times out, or when Leases::stop() cancels it.
 class NotAcquired : public Error {
 public:
-    explicit NotAcquired(const std::string &message) : Error(message, "55P03") {}
+    using Time = std::chrono::system_clock::time_point;
+
+    explicit NotAcquired(const std::string &message, std::optional<Time> end = std::nullopt)
+        : Error(message, "55P03"), recovery_end_(end) {}
+
+    // If the wait has ended in the server's recovery period after a failover, returns when that
+    // period ends. A web service can then respond with 503 instead of 409.
+    std::optional<Time> recovery_end() const { return recovery_end_; }
+
+private:
+    std::optional<Time> recovery_end_;
 };
 
 // The name of a lease, such as "a", or the names of several to acquire together, such as {"a",
@@ -123,7 +133,7 @@ struct Options {
     // not have to cover the job. It is how long others wait after a crash.
     Duration ttl = std::chrono::seconds(30);
     // How long to wait for the lease. By default, acquire() waits forever, and the other calls do
-    // not wait.
+    // not wait. Give a daily or monthly job a wait, or an outage makes it miss its run.
     OptionalDuration wait;
     // Keeps other owners out for this long after the acquisition, even if you release earlier.
     // It takes effect at the release, so use `once_per` if the limit must survive a crash.

@@ -30,25 +30,27 @@ inline std::string describe_recovery(Instant end) {
            " s, because it is recovering from a failover or crash";
 }
 
-// The latest period that an attempt has reported. It also serves the waiters that queue inside the
-// process, and have made no attempt. Any thread may use it, because its fields are atomic.
+inline std::string recovery_refusal(const std::string &title, Instant end) {
+    return title + " was not acquired: " + describe_recovery(end);
+}
+
+// What a process knows about the period. It serves waiters, because neither the server's queue nor
+// the one inside the process reports a period. Any thread may use it, because its fields are
+// atomic.
 class RecoveryPeriod {
 public:
-    void note_end(Instant end) { end_ = end; }
-
-    // Returns the message for a refused call, or nothing if no period is in force.
-    std::optional<std::string> refusal(const std::string &title) const {
-        const Instant end = end_;
-        if (now() >= end)
-            return std::nullopt;
-        return title + " was not acquired: " + describe_recovery(end);
+    // Returns false if an attempt has found no period, and there was no outage since.
+    bool is_possible() const { return is_possible_; }
+    void set_possible(bool value) {
+        if (is_possible_ != value) // Every attempt calls this, and most need not write.
+            is_possible_ = value;
     }
 
     // Returns true once in each period.
-    bool should_warn() { return warned_until_.exchange(end_) <= now(); }
+    bool should_warn(Instant end) { return warned_until_.exchange(end) <= now(); }
 
 private:
-    std::atomic<Instant> end_{0s};
+    std::atomic<bool> is_possible_{true};
     std::atomic<Instant> warned_until_{0s};
 };
 

@@ -16,15 +16,21 @@ using pg_lease::Leases;
 
 inline pg_lease::Duration ttl;
 
+inline std::string seconds_since_epoch(std::chrono::system_clock::time_point time) {
+    const auto microseconds =
+        std::chrono::duration_cast<std::chrono::microseconds>(time.time_since_epoch()).count();
+    std::ostringstream text;
+    text << microseconds / 1000000 << '.' << std::setw(6) << std::setfill('0')
+         << microseconds % 1000000;
+    return text.str();
+}
+
 inline void print(const std::string &words) {
-    const auto clock = std::chrono::system_clock::now().time_since_epoch();
-    const auto microseconds = std::chrono::duration_cast<std::chrono::microseconds>(clock).count();
-    std::ostringstream line;
-    line << microseconds / 1000000 << '.' << std::setw(6) << std::setfill('0')
-         << microseconds % 1000000 << ' ' << words << '\n';
+    const std::string line =
+        seconds_since_epoch(std::chrono::system_clock::now()) + ' ' + words + '\n';
     static std::mutex mutex;
     const std::lock_guard guard(mutex);
-    std::cout << line.str() << std::flush;
+    std::cout << line << std::flush;
 }
 
 inline void tell(const std::string &message) {
@@ -91,8 +97,9 @@ inline std::string outcome_of(const std::function<bool()> &call) {
     } catch (const pg_lease::Lost &loss) {
         tell(loss.what());
         return "lost";
-    } catch (const pg_lease::NotAcquired &) {
-        return "busy";
+    } catch (const pg_lease::NotAcquired &refusal) {
+        const auto end = refusal.recovery_end();
+        return end ? "recovering " + seconds_since_epoch(*end) : "busy";
     } catch (const OwnError &) {
         return "own";
     } catch (const pg_lease::Error &error) {
