@@ -270,8 +270,8 @@ private:
     Response confirmed(Response response) {
         const Timeouts &timeouts = claim_.timeouts;
         if (response.is_ok() && may_be_held_ &&
-            now() - response.sent > timeouts.renewal_interval()) {
-            const Request request(Use::call, timeouts, now() + timeouts.renewal_interval(), &stop_);
+            now() - response.sent > timeouts.confirm_timeout()) {
+            const Request request(Use::call, timeouts, now() + timeouts.confirm_timeout(), &stop_);
             response = components_.connections.with_session(request, [&](Session &session) {
                 return session.query(claim_.statements->renew, claim_.for_renewal(timeouts.ttl),
                                      request.until, &stop_);

@@ -75,12 +75,20 @@ public:
         const Queue::Slot slot(calls_);
         if (!slot.is_admitted())
             return true;
-        auto fresh = std::make_unique<Session>();
-        if (!fresh->open(*source_, request).is_ok() || fresh->server->role != role)
+        std::unique_ptr<Session> fresh = connect(request);
+        if (!fresh || fresh->server->role != role)
             return false;
-        check_in(request.use, std::move(fresh));
+        add_idle(std::move(fresh));
         return true;
     }
+
+    // Returns a new session, or null if connecting fails.
+    std::unique_ptr<Session> connect(const Request &request) const {
+        auto fresh = std::make_unique<Session>();
+        return fresh->open(*source_, request).is_ok() ? std::move(fresh) : nullptr;
+    }
+
+    void add_idle(std::unique_ptr<Session> session) { check_in(Use::call, std::move(session)); }
 
     // From now on, keeps no idle connection except the one reserved for renewals.
     void close() {

@@ -14,7 +14,7 @@ void print_numbers(const pg_lease::Options &options) {
          {timeouts.grace, timeouts.margin(), timeouts.renewal_interval(),
           timeouts.renewal_timeout(),
           pg_lease::Duration(
-              pg_lease::detail::renewal_connect_timeout(timeouts.renewal_timeout()))})
+              pg_lease::detail::renewal_connect_timeout(timeouts.slow_renewal_timeout()))})
         line += " " + std::to_string(each.count());
     print(line);
 }
