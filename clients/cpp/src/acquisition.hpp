@@ -89,8 +89,10 @@ private:
             const Response response = retry([this] { return confirmed(attempt_in_order()); });
             if (stop_.is_set())
                 return std::nullopt;
-            if (may_be_held_)
+            if (may_be_held_) {
+                shorten_keep();
                 return response.sent;
+            }
             if (delay(response.recovery_end))
                 continue;
             // Only a plain attempt can tell whether a wait has ended within a recovery period.
@@ -122,6 +124,12 @@ private:
         else
             return false;
         return true;
+    }
+
+    // `keep` counts from the grant, so after a delay it would block the job's next period.
+    void shorten_keep() {
+        if (is_delayed_ && claim_.keep > min_delayed_keep)
+            claim_.keep = std::max(*claim_.keep - (now() - claim_.began), min_delayed_keep);
     }
 
     void report_recovery() {
