@@ -5,6 +5,15 @@
 
 using namespace std::chrono_literals;
 
+inline void report_daily(const pg_lease::Leases &leases,
+                         const std::function<void(pg_lease::Lease &)> &report) {
+    pg_lease::Options daily;
+    daily.once_per = 24h;
+    daily.zone = "Europe/Berlin";
+    daily.wait = 2h;
+    leases.run("daily-report", daily, report);
+}
+
 // Each transaction commits before another process gets the lease, or it fails.
 inline void send_invoices(const pg_lease::Leases &leases, pqxx::connection &db) {
     leases.run("invoices", 30s, [&](pg_lease::Lease &lease) {

@@ -20,6 +20,8 @@ public:
 
     struct Result {
         Connection connection; // It is null if connecting failed.
+        // If there is a connection too, its host has not claimed to be the primary. Unless it
+        // proves to be one, this failure applies.
         Response failure;
     };
 
@@ -54,52 +56,74 @@ private:
         std::optional<Result> result;
     };
 
+    using Settings = std::map<std::string, std::string>;
+
     Result connect_blocking(std::chrono::seconds timeout) {
         try {
-            const Instant began = now();
-            const Connection connection(connect_ ? connect_() : connect_with_settings(timeout),
-                                        PQfinish);
-            if (PQstatus(connection.get()) == CONNECTION_OK) {
+            Result result = connect_ ? connect_once(connect_) : connect_with_settings(timeout);
+            if (result.connection)
                 has_connected_ = true;
-                return {connection, {}};
-            }
-            Response failure = unsent(one_line(PQerrorMessage(connection.get())));
-            if (failure.message.find("timeout expired") != std::string::npos)
-                failure.message += " (raise connect_timeout to allow more time)";
-            if (!has_connected_ && now() - began < max_refusal_delay)
-                failure.sqlstate = rejection_sqlstate(connection.get());
-            return {nullptr, failure};
+            return result;
         } catch (const std::exception &error) {
             return {nullptr, unsent(error.what())};
         }
     }
 
-    // libpq uses the last value of a keyword, so the connection string overrides the defaults.
-    PGconn *connect_with_settings(std::chrono::seconds timeout) const {
+    // If no host claims to be the primary, this connects to any, because Pgpool claims to be a
+    // standby whenever its first backend is one.
+    Result connect_with_settings(std::chrono::seconds timeout) const {
+        Settings defaults = defaults_for(timeout);
+        Result result = connect_once([&] { return connect_with(defaults); });
+        if (result.connection || result.failure.is_permanent() ||
+            defaults.erase("target_session_attrs") == 0)
+            return result;
+        const Connection any(connect_with(defaults), PQfinish);
+        return {PQstatus(any.get()) == CONNECTION_OK ? any : nullptr, result.failure};
+    }
+
+    Result connect_once(const Connect &connect_function) const {
+        const Instant began = now();
+        const Connection connection(connect_function(), PQfinish);
+        if (PQstatus(connection.get()) == CONNECTION_OK)
+            return {connection, {}};
+        Response failure = unsent(one_line(PQerrorMessage(connection.get())));
+        if (failure.message.find("timeout expired") != std::string::npos)
+            failure.message += " (raise connect_timeout to allow more time)";
+        if (!has_connected_ && now() - began < max_refusal_delay)
+            failure.sqlstate = rejection_sqlstate(connection.get());
+        return {nullptr, failure};
+    }
+
+    // Returns the library's values for the settings that the application has left open.
+    Settings defaults_for(std::chrono::seconds timeout) const {
         // libpq's own message would quote the URI, which can contain a password.
         PQconninfoOption *const parsed = PQconninfoParse(settings_.c_str(), nullptr);
         if (parsed == nullptr && settings_.find("://") != std::string::npos)
             throw Error(
                 "invalid connection URI: check its syntax, and percent-encode special characters");
         PQconninfoFree(parsed);
-        std::map<std::string, std::string> defaults = {
-            {"fallback_application_name", "pg_lease"},
-            {"client_encoding", "UTF8"},
-            {"connect_timeout", std::to_string(timeout.count())},
-            {"keepalives_idle", std::to_string(keepalive_delay.count())},
-            {"keepalives_interval", std::to_string(keepalive_interval.count())},
-            {"keepalives_count", "3"},
-            {"tcp_user_timeout", std::to_string(tcp_user_timeout.count())}};
-        std::map<std::string, std::string> given = given_settings();
-        if (accepts_any_of_several_hosts(given)) {
+        Settings defaults = {{"fallback_application_name", "pg_lease"},
+                             {"client_encoding", "UTF8"},
+                             {"connect_timeout", std::to_string(timeout.count())},
+                             {"keepalives_idle", std::to_string(keepalive_delay.count())},
+                             {"keepalives_interval", std::to_string(keepalive_interval.count())},
+                             {"keepalives_count", "3"},
+                             {"tcp_user_timeout", std::to_string(tcp_user_timeout.count())}};
+        const Settings given = given_settings();
+        for (const auto &each : given)
+            defaults.erase(each.first);
+        if (accepts_any_of_several_hosts(given))
             defaults["target_session_attrs"] = "read-write";
-            given.erase("target_session_attrs");
-        }
+        return defaults;
+    }
+
+    // libpq uses the last value of a keyword, so the connection string overrides the defaults.
+    PGconn *connect_with(const Settings &defaults) const {
         std::vector<const char *> keywords;
         std::vector<const char *> values;
         for (const auto &[keyword, value] : defaults) {
             keywords.push_back(keyword.c_str());
-            values.push_back(given.count(keyword) > 0 ? nullptr : value.c_str());
+            values.push_back(value.c_str());
         }
         keywords.insert(keywords.end(), {"dbname", nullptr});
         values.insert(values.end(), {settings_.c_str(), nullptr});
@@ -107,8 +131,8 @@ private:
     }
 
     // libpq shows its default, "any", like a choice of the application. Such a choice still wins if
-    // it is in the connection string or the environment.
-    static bool accepts_any_of_several_hosts(std::map<std::string, std::string> given) {
+    // it is in the connection string or the environment, but in a service file it cannot be seen.
+    static bool accepts_any_of_several_hosts(Settings given) {
         return (given["host"] + given["hostaddr"]).find(',') != std::string::npos &&
                given["target_session_attrs"] == "any" &&
                std::getenv("PGTARGETSESSIONATTRS") == nullptr; // NOLINT(concurrency-mt-unsafe)
@@ -116,12 +140,12 @@ private:
 
     // Returns the settings that have a value. libpq reads a service file only when it
     // connects, so this starts a connection whose invalid sslmode fails before any network access.
-    std::map<std::string, std::string> given_settings() const {
+    Settings given_settings() const {
         const char *const keywords[] = {"dbname", "sslmode", nullptr};
         const char *const values[] = {settings_.c_str(), "invalid", nullptr};
         const Connection refused(PQconnectStartParams(keywords, values, 1), PQfinish);
         const std::shared_ptr<PQconninfoOption> options(PQconninfo(refused.get()), PQconninfoFree);
-        std::map<std::string, std::string> given;
+        Settings given;
         for (const auto *each = options.get(); each != nullptr && each->keyword != nullptr; each++)
             if (each->val != nullptr)
                 given.emplace(each->keyword, each->val);

@@ -12,6 +12,9 @@ using pg_lease::Lost;
 
 class Database {
 public:
+    explicit Database(const std::string &settings = "")
+        : connection_(PQconnectdb(settings.c_str()), PQfinish) {}
+
     PGconn *get() const { return connection_.get(); }
 
     // Returns the first value of the result.
@@ -25,7 +28,7 @@ public:
     }
 
 private:
-    std::shared_ptr<PGconn> connection_{PQconnectdb(""), PQfinish};
+    std::shared_ptr<PGconn> connection_;
 };
 
 inline void eventually(const std::function<bool()> &condition) {

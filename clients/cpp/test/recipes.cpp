@@ -17,6 +17,12 @@ BOOST_AUTO_TEST_CASE(a_fenced_transaction_of_libpqxx_writes) {
     BOOST_CHECK(Database().sql("SELECT count(*) FROM invoice WHERE is_sent") == "3");
 }
 
+BOOST_AUTO_TEST_CASE(the_daily_job_waits_for_its_lease) {
+    Database().sql("SELECT lease_try('daily-report', 'crashed', '1 s')");
+    report_daily(Leases(), nothing);
+    BOOST_CHECK_EQUAL(Database().sql("SELECT state FROM lease_runs"), "succeeded");
+}
+
 BOOST_AUTO_TEST_CASE(the_fence_of_libpqxx_takes_any_name_and_reports_a_loss) {
     pqxx::connection db;
     const Lease lease = Leases().acquire({"$1 $2 @.'\\", "b"});
