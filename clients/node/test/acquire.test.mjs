@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { test } from 'node:test';
+import { inspect } from 'node:util';
 import { transformSync } from 'esbuild';
 import pg from 'pg';
 
@@ -54,13 +55,22 @@ function runUsing(call) {
   return spawnSync(process.execPath, ['--input-type=module'], { ...options, encoding: 'utf8' });
 }
 
-test('"await using" refuses a lease that could have been null, and releases it although the process dies', async () => {
+test('"await using" releases a lease that could have been null, and then throws', async () => {
   for (const names of ["'nullable'", "['nullable', 'nullable 2']"]) {
-    const { stdout, stderr } = runUsing(`acquire(${names}, { wait: 500, ttl: 600_000, keep: 600_000 })`);
-    assert.equal(stdout, '');
+    const { stdout, stderr } = runUsing(`acquire(${names}, { wait: 500, ttl: 600_000 })`);
+    assert.equal(stdout, 'ran\n');
     assert.match(stderr, /TypeError: .* use acquireOrThrow\(\)/);
-    await until("SELECT state = 'free' FROM leases WHERE name = 'nullable'");
+    assert.equal(await state('nullable'), 'free, released');
   }
+});
+
+test('inspecting a lease does not release it', async () => {
+  const lease = await leases.acquire('inspected', { wait: 0 });
+  inspect(lease, { showHidden: true, getters: true });
+  assert.equal(lease.lost, false);
+  assert.equal(await leases.acquire('inspected', { wait: 0 }), null);
+  assert.equal(typeof lease[Symbol.asyncDispose], 'function');
+  await lease.release();
 });
 
 test('"await using" accepts the calls that never return null', async () => {
