@@ -1,47 +1,31 @@
-// Waits for the work that a callback has returned, and rejects work that has not started.
+// Waits for the promises in an array that a callback has returned, and refuses work that it cannot wait for.
 // Invariant: every promise that is found has settled before the job ends, even if another one has rejected.
 'use strict';
-const { isMap, isPromise, isSet } = require('#host').util.types;
+const { isPromise } = require('#host').util.types;
 
-const LAZY_ITERATORS = ['Generator', 'AsyncGenerator', 'Iterator Helper'];
-const LAZY_ITERATOR =
+/** An iterator helper, such as the result of `set.values().map(..)`, is a built-in generator. */
+const GENERATORS = ['Generator', 'AsyncGenerator', 'Iterator Helper'];
+const GENERATOR =
   'the callback returned a generator, which would run without the lease: consume it inside the callback';
 const OBSERVABLE =
-  'the callback returned an Observable, which does nothing without a subscriber: ' +
+  'the callback returned an Observable, whose work may be unfinished: ' +
   'return lastValueFrom(observable, { defaultValue: undefined })';
+const THENABLE =
+  'the callback returned an array with a query or another thenable, which may or may not have run: ' +
+  'await it inside the callback, and do not return it';
 
 /**
- * Recognizes the protocol that RxJS and similar libraries share. A Redis client, for example, has only subscribe().
+ * Recognizes RxJS's Observable by the methods that its class defines itself, because a bundler may rename the class.
+ * Subclasses such as Subject only inherit them.
  *
- * @param {any} value
+ * @param {object | null} prototype
  */
-const isObservable = (value) =>
-  ('@@observable' in value || /** @type {any} */ (Symbol).observable in value) && typeof value.subscribe === 'function';
+const isObservable = (prototype) =>
+  prototype !== null && ['lift', 'pipe', 'subscribe'].every((method) => Object.hasOwn(prototype, method));
 
 /**
- * Does not compare with Object.prototype, because Jest runs its tests in another realm.
- *
- * @param {object} value
- */
-const isPlainObject = (value) => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
-
-/**
- * Returns the parts of a result that may be work. An object is often mere data, so its getters are not called, and its
- * properties count only if they are real promises or arrays: awaiting a query builder would execute it.
- *
- * @param {object} result
- * @returns {Iterable<unknown>}
- */
-function partsOf(result) {
-  if (isSet(result) || isMap(result)) return result.values();
-  if (!isPlainObject(result) || isObservable(result)) return [result];
-  const values = Object.values(Object.getOwnPropertyDescriptors(result)).map(({ value }) => value);
-  return values.filter((value) => isPromise(value) || Array.isArray(value));
-}
-
-/**
- * Waits for the promises in a result, such as that of `items.map(async ..)`, and then throws the first error. Below the
- * result itself, it searches only arrays, because other objects can lead to all of the application's state.
+ * Waits for the promises in a result, such as that of `items.map(async ..)`, and then throws the first error. It never
+ * calls another thenable, because a query builder would execute its query again.
  *
  * @param {object} result
  */
@@ -57,13 +41,14 @@ async function settleParts(result) {
     if (Array.isArray(value)) {
       seen.add(value);
       value.forEach(visit);
-    } else if (typeof value.then === 'function') {
+    } else if (isPromise(value)) {
       const visited = Promise.resolve(value).then(visit);
       pending.push(visited.catch((error) => errors.push(error)));
-    } else if (LAZY_ITERATORS.includes(value[Symbol.toStringTag])) errors.push(new TypeError(LAZY_ITERATOR));
-    else if (isObservable(value)) errors.push(new TypeError(OBSERVABLE));
+    } else if (typeof value.then === 'function') errors.push(new TypeError(THENABLE));
+    else if (GENERATORS.includes(value[Symbol.toStringTag])) errors.push(new TypeError(GENERATOR));
+    else if (isObservable(Object.getPrototypeOf(value))) errors.push(new TypeError(OBSERVABLE));
   };
-  for (const part of partsOf(result)) visit(part);
+  visit(result);
   for (const promise of pending) await promise; // The list grows if a promise resolves to more of them.
   if (errors.length > 0) throw errors[0];
 }

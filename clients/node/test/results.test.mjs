@@ -1,10 +1,16 @@
 // Callbacks that return their work instead of awaiting it.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { runInNewContext } from 'node:vm';
+import { drizzle } from 'drizzle-orm/node-postgres';
+import { integer, pgTable } from 'drizzle-orm/pg-core';
 import knexOf from 'knex';
-import { defer, lastValueFrom, of } from 'rxjs';
+import postgres from 'postgres';
+import { legacy_createStore as createStore } from 'redux';
+import { BehaviorSubject, Subject, connectable, defer, lastValueFrom, of } from 'rxjs';
+import { createActor, createMachine } from 'xstate';
 
-import { database, fail, leases, sql, state } from './server.mjs';
+import { database, fail, leases, pool, sql, state } from './server.mjs';
 
 const outcomesOf = (name) => sql('SELECT array_agg(DISTINCT state) FROM lease_runs WHERE name = $1', name);
 
@@ -31,13 +37,41 @@ test('work that returns an Observable has failed, and the advice runs it', async
   assert.equal(starts, 1);
 });
 
+test('the error for an Observable that has already run does not deny that, and the advice repeats nothing', async () => {
+  let sends = 0;
+  // ClientProxy.emit() of NestJS builds its result in this way.
+  const emit = () => {
+    const sent = connectable(
+      defer(async () => ++sends),
+      { connector: () => new Subject(), resetOnDisconnect: false },
+    );
+    sent.connect();
+    return sent;
+  };
+  await assert.rejects(leases.run('emit', emit), /Observable, whose work may be unfinished/);
+  assert.equal(await leases.run('emit', () => lastValueFrom(emit(), { defaultValue: undefined })), true);
+  assert.equal(sends, 2);
+});
+
+const SUBSCRIBABLES = {
+  'a Redux store': () => createStore((count = 0) => count),
+  'an XState actor': () => createActor(createMachine({})).start(),
+  'a Subject': () => new Subject(),
+  'a BehaviorSubject': () => new BehaviorSubject(1),
+};
+
+for (const [name, create] of Object.entries(SUBSCRIBABLES))
+  test(`a job that returns ${name} has succeeded`, async () => {
+    assert.equal(await leases.run(name, { once: 'alone' }, create), true);
+    assert.equal(await leases.run(name, { once: 'in an array' }, () => [create()]), true);
+    assert.deepEqual(await outcomesOf(name), ['succeeded']);
+  });
+
 const COLLECTIONS = {
   'an array': (start) => [null, start(), start()],
   'nested arrays': (start) => [[start()], [[start()]]],
   'promises of arrays': (start) => [1, 2].map(async () => [start()]),
-  'a Set': (start) => new Set([start(), start()]),
-  'a Map': (start) => new Map([1, 2].map((key) => [key, start()])),
-  'an object': (start) => ({ count: 2, first: start(), rest: [start()] }),
+  'an array from another realm, as in Jest,': (start) => runInNewContext('[1, 2].map(async () => start())', { start }),
 };
 
 for (const [name, collect] of Object.entries(COLLECTIONS))
@@ -62,13 +96,68 @@ for (const [name, collect] of Object.entries(COLLECTIONS))
     assert.equal(await leases.run(name, () => collect(async () => {})), true);
   });
 
-test('the queries in an array run once, and one that an object merely refers to does not', async (t) => {
+/** Tests a query builder whose then() executes the query each time. */
+async function testBuilder(name, insert) {
+  await sql('DROP TABLE IF EXISTS returned; CREATE TABLE returned (n int)');
+  const refusal = { name: 'TypeError', message: /await it inside the callback, and do not return it/ };
+  const awaitAndReturn = async () => {
+    const writes = [1, 2].map(insert);
+    await Promise.all(writes);
+    return writes;
+  };
+  await assert.rejects(leases.run(name, awaitAndReturn), refusal);
+  await assert.rejects(
+    leases.run(name, { once: 'key' }, () => [insert(3)]),
+    refusal,
+  );
+  assert.deepEqual(await outcomesOf(name), ['failed']);
+
+  assert.equal(await leases.run(name, () => Promise.all([4, 5].map(insert))), true);
+  assert.equal(await leases.run(name, () => insert(6)), true);
+  assert.equal(await leases.run(name, () => ({ later: insert(7), rest: [insert(8)] })), true);
+  assert.deepEqual(await sql('SELECT array_agg(n ORDER BY n) FROM returned'), [1, 2, 4, 5, 6]);
+}
+
+test('the Knex queries in an array are refused, and never executed', async (t) => {
   const knex = knexOf({ client: 'pg', connection: { database } });
   t.after(() => knex.destroy());
-  await sql('CREATE TABLE returned (n int)');
-  await leases.run('builders', () => [1, 2].map((n) => knex('returned').insert({ n })));
-  await leases.run('builders', () => ({ undo: knex('returned').delete() }));
+  await testBuilder('knex', (n) => knex('returned').insert({ n }));
+});
+
+test('the Drizzle queries in an array are refused, and never executed', async () => {
+  const returned = pgTable('returned', { n: integer() });
+  await testBuilder('drizzle', (n) => drizzle(pool).insert(returned).values({ n }));
+});
+
+test('the queries of postgres.js are native promises, and run once', async (t) => {
+  const query = postgres({ database });
+  t.after(() => query.end());
+  await sql('DROP TABLE IF EXISTS returned; CREATE TABLE returned (n int)');
+  await leases.run('postgres.js', async () => {
+    const writes = [1, 2].map((n) => query`INSERT INTO returned VALUES (${n})`);
+    await writes[0];
+    return writes;
+  });
   assert.deepEqual(await sql('SELECT array_agg(n ORDER BY n) FROM returned'), [1, 2]);
+});
+
+test('promises in a Map, Set or object neither fail the job nor prolong it', { timeout: 60_000 }, async (t) => {
+  const rejected = Promise.reject(new Error('an earlier failure'));
+  await Promise.allSettled([rejected]);
+  const pending = new Promise((resolve) => t.after(() => resolve()));
+  const results = {
+    cache: new Map([['other', rejected]]).set('key', pending),
+    set: new Set([rejected, pending]),
+    settled: { sends: [rejected] },
+    handle: { closed: pending },
+  };
+  for (const [once, result] of Object.entries(results))
+    assert.equal(await leases.run('data', { once }, () => result), true);
+  assert.deepEqual(await outcomesOf('data'), ['succeeded']);
+});
+
+test('the keys of an object are not listed, which would block the renewals if there were millions', async () => {
+  assert.equal(await leases.run('large', () => new Proxy({}, { ownKeys: fail })), true);
 });
 
 test('ordinary results are left alone', async () => {
