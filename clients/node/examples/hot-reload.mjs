@@ -11,5 +11,5 @@ export function restartLeader(lead) {
   globalThis.leases ??= new Leases({ database: 'jobs' });
   globalThis.stopLeader?.abort();
   globalThis.stopLeader = new AbortController();
-  return runForLeader(globalThis.leases, lead, globalThis.stopLeader);
+  return runForLeader(globalThis.leases, lead, globalThis.stopLeader).catch(console.error);
 }

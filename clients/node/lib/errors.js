@@ -30,6 +30,9 @@ class Lost extends Error {
 }
 
 class NotAcquired extends Error {
+  /** @type {Date | undefined} */
+  recoveryEnd;
+
   get name() {
     return 'NotAcquired';
   }

@@ -5,13 +5,13 @@ const { setMaxListeners } = require('#host').events;
 
 const { now, sleep } = require('./clock.js');
 const { isCancelling } = require('./driver.js');
-const { NotAcquired, afterLoss } = require('./errors.js');
+const { afterLoss } = require('./errors.js');
 const { Events } = require('./events.js');
 const { Lease } = require('./lease.js');
 const { runCallback, enclosing } = require('./nesting.js');
 const { checkOptions, checkSettings, checkCallback, namesOf } = require('./options.js');
 const { Components } = require('./components.js');
-const { RecoveryWarning, outlastRivals, recoveryRefusalOf } = require('./recovery.js');
+const { RecoveryWarning, notAcquiredOf, outageOf } = require('./recovery.js');
 const { withEarlyRejection } = require('./rejection.js');
 const { settle } = require('./results.js');
 const { Run, hasRunOptions } = require('./runs.js');
@@ -86,12 +86,10 @@ class Leases {
     this.#register(tenure, components, options.signal);
     try {
       try {
-        const mayDelay = tenure.timeouts.wait === 0;
-        if (!components.hold(tenure, await components.acquisition.acquire(tenure, run, mayDelay))) {
-          this.#recoveryWarning.logOnce(tenure);
+        if (!components.hold(tenure, await components.acquisition.acquire(tenure, run))) {
+          if (tenure.isInRecovery) throw outageOf(tenure);
           return false;
         }
-        if (tenure.wasDelayed) await outlastRivals(tenure);
         if (run && !(await run.start())) return false;
         tenure.deliver();
         const lease = new Lease(tenure, run, release);
@@ -149,10 +147,7 @@ class Leases {
     this.#register(tenure, components, options.signal);
     try {
       if (!components.hold(tenure, await components.acquisition.acquire(tenure))) {
-        if (isRequired)
-          throw new NotAcquired(
-            recoveryRefusalOf(tenure) ?? `not available: ${tenure.title} (query the view leases to see if it is held)`,
-          );
+        if (isRequired) throw notAcquiredOf(tenure);
         this.#recoveryWarning.logOnce(tenure);
         return await release().then(() => null);
       }

@@ -71,7 +71,7 @@ class Records {
    * Sends one statement of a run, and returns its row.
    *
    * @param {Tenure} tenure
-   * @param {'check' | 'start' | 'finish' | 'state'} statement
+   * @param {'check' | 'start' | 'finish' | 'state' | 'pending'} statement
    * @param {unknown[]} values The parameters that follow the lease name.
    * @param {Stop} [stop]
    */
@@ -84,8 +84,8 @@ class Records {
       // A start that has been sent may have used up an attempt, so an abort can cancel it, but must not abandon it.
       if (statement === 'start') tenure.stop.interrupt = mayWait ? () => void session.cancel() : undefined;
       try {
-        // The state query cannot avoid waiting for a lock, so the check runs first and fails on that lock.
-        if (!mayWait && statement === 'state')
+        // A query on a view cannot avoid waiting for a lock, so the check runs first and fails on that lock.
+        if (!mayWait && (statement === 'state' || statement === 'pending'))
           await session.query(sql.check, [subject, values[0], 1, null, null, '0'], until, stop);
         return (await session.query(sql[statement], [subject, ...values], until, stop))[0];
       } catch (/** @type {any} */ error) {

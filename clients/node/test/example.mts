@@ -35,6 +35,7 @@ try {
   );
 } catch (error) {
   if (error instanceof Lost || error instanceof NotAcquired) console.error(error.message);
+  if (error instanceof NotAcquired) console.error(error.recoveryEnd?.toISOString());
 }
 // @ts-expect-error: times are numbers
 await leases.run('invoices', { ttl: '30 s' }, write);

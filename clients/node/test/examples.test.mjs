@@ -20,8 +20,8 @@ test('example: a job', async () => {
   assert.ok(readFileSync(job, 'utf8').trimEnd().split('\n').length <= 10, 'it has at most ten lines');
   const run = () => execFileSync(process.execPath, [job], { encoding: 'utf8' });
   assert.equal(run(), 'page 1\npage 2\npage 3\n');
-  assert.equal(await state('nightly-report'), 'free, released');
-  await leases.run('nightly-report', {}, () => assert.equal(run(), 'another process does the job\n'));
+  assert.equal(await state('report'), 'free, released');
+  await leases.run('report', {}, () => assert.equal(run(), 'another process does the job\n'));
 });
 
 test('example: a lock', () => {

@@ -240,12 +240,15 @@ test('the library takes, awaits and renews a lease through pg 8.8', async (t) =>
   assert.deepEqual(lines, []);
 });
 
-test('example: the daily bill is repeated after a failure, and not after a success', async () => {
+test('example: the daily bill is repeated after a failure, and not after a success', async (t) => {
   await sql('DROP TABLE IF EXISTS bills');
-  await assert.rejects(bill(leases, knex), { code: '42P01' });
+  const errors = [];
+  t.mock.method(console, 'error', (_, error) => errors.push(error.code));
+  await bill(leases, knex);
   await sql('CREATE TABLE bills (day text PRIMARY KEY)');
   await bill(leases, knex);
   await bill(leases, knex);
+  assert.deepEqual(errors, ['42P01']);
   assert.equal(
     await sql("SELECT bool_and(state = 'succeeded') FROM lease_runs JOIN bills ON key = day WHERE detail IS NULL"),
     true,

@@ -21,22 +21,61 @@ const REASON = 'the server grants no leases for another \\d+ s, because it is re
 const startPeriod = (length) =>
   admin.query('UPDATE lease_internal.timeline SET grants_from = clock_timestamp() + $1', [length]);
 
-test('calls that do not wait name the period, in their error or once in the log', async (t) => {
+const endPeriod = () => startPeriod('-1 s');
+const valueOf = async (text) => (await admin.query({ text, rowMode: 'array' })).rows[0][0];
+const PERIODIC = { oncePer: '100 years', zone: 'UTC' };
+
+test('acquireOrThrow() reports the period in its error, and acquire() once in the log', async (t) => {
   await startPeriod('10 min');
   const [own, lines] = open(t, { database });
-  await assert.rejects(own.acquireOrThrow('job', { wait: 0 }), {
-    name: 'NotAcquired',
-    message: new RegExp(`^lease "job" was not acquired: ${REASON}$`),
-  });
+  const error = await own.acquireOrThrow('job', { wait: 0 }).catch((error) => error);
+  assert.equal(error.name, 'NotAcquired');
+  assert.match(error.message, new RegExp(`^lease "job" was not acquired: ${REASON}$`));
+  assert.ok(error.recoveryEnd instanceof Date);
+  assert.ok(Math.abs(error.recoveryEnd - (await valueOf('SELECT grants_from FROM lease_internal.timeline'))) < 10_000);
   await assert.rejects(own.acquireOrThrow(['a', 'b'], { wait: 50 }), /leases "a", "b" were not acquired: the server/);
   assert.deepEqual(lines, []);
   assert.deepEqual(await Promise.all(['a', 'b'].map((name) => own.acquire(name, { wait: 0 }))), [null, null]);
-  assert.equal(await own.run('c', { wait: 50 }, fail), false);
   assert.match(lines.join('\n'), new RegExp(`^lease "a" was not acquired: ${REASON}$`));
 
-  await startPeriod('20 min');
+  await startPeriod('5 min');
   assert.equal(await own.acquire('next period', { wait: 0 }), null);
   assert.equal(lines.length, 2);
+});
+
+test("run() rejects with the driver's error for an outage, also if the role may only wait", async (t) => {
+  await startPeriod('10 min');
+  await admin.query('CREATE ROLE patient LOGIN; REVOKE EXECUTE ON FUNCTION lease_try FROM PUBLIC');
+  t.after(() => admin.query('GRANT EXECUTE ON FUNCTION lease_try TO PUBLIC'));
+  for (const [user, options] of [
+    [undefined, {}],
+    [undefined, { ...PERIODIC, wait: 50 }],
+    ['patient', { wait: 50 }],
+  ]) {
+    const [own] = open(t, { database, user });
+    const error = await own.run('job', options, fail).catch((error) => error);
+    assert.ok(error instanceof pg.DatabaseError);
+    assert.equal(error.code, '57P03');
+    assert.match(error.message, new RegExp(`^lease "job" was not acquired: ${REASON}$`));
+  }
+});
+
+test('a wait that outlasts a shortened period ends in an ordinary refusal', async (t) => {
+  await endPeriod();
+  await admin.query("SELECT lease_try('taken', 'elsewhere', '10 min')");
+  await startPeriod('10 min');
+  class Client extends pg.Client {
+    query(statement, done) {
+      if (!statement.text.includes('lease_acquire(')) return super.query(statement, done);
+      void endPeriod().then(() => super.query(statement, done));
+    }
+  }
+  const [own] = open(t, () => new Client({ database }));
+  await assert.rejects(own.run('connects', fail), { code: '57P03' });
+  await assert.rejects(own.acquireOrThrow('taken', { wait: 2000 }), {
+    message: /^not available/,
+    recoveryEnd: undefined,
+  });
 });
 
 test('a script whose job is delayed stays alive, and runs it', async () => {
@@ -46,18 +85,21 @@ test('a script whose job is delayed stays alive, and runs it', async () => {
     db.connect()
       .then(() => db.query("UPDATE lease_internal.timeline SET grants_from = clock_timestamp() + '2 s'"))
       .then(() => db.end())
-      .then(() => new Leases().run('cron', { ttl: 3000 }, () => console.log('done')));`;
+      .then(() => new Leases().run('cron', ${JSON.stringify(PERIODIC)}, () => console.log('done')));`;
   const options = { cwd: new URL('..', import.meta.url), env: { ...process.env, PGDATABASE: database } };
   const { stdout, stderr } = await promisify(execFile)(process.execPath, ['--eval', script], options);
   assert.equal(stdout, 'done\n');
   assert.match(stderr, new RegExp(`^lease "cron" is delayed: ${REASON}\n$`));
 });
 
-test('a delayed job that is aborted just after its grant uses neither an attempt nor its keep', async (t) => {
-  await startPeriod('2 s');
-  const stop = new AbortController();
-  const [own] = open(t, { database }, { onEvent: () => stop.abort() });
-  const options = { once: 'key', keep: 600_000 };
-  await assert.rejects(own.run('paused', { ...options, signal: stop.signal }, fail), { name: 'AbortError' });
-  assert.equal(await own.run('paused', options, () => {}), true);
+test('a delay shortens keep, but not below five seconds', async (t) => {
+  const [own] = open(t, { database });
+  await startPeriod('3 s');
+  await Promise.all([60_000, 5500, 2000].map((keep) => own.run(`keep ${keep}`, { ...PERIODIC, keep }, () => {})));
+  const keptFor = (keep) =>
+    valueOf(`SELECT date_part('epoch', expiry - acquired_at) FROM leases WHERE name = 'keep ${keep}'`);
+  const long = await keptFor(60_000);
+  assert.ok(long > 30 && long < 59.5, `${long} s`);
+  assert.equal(await keptFor(5500), 5);
+  assert.equal(await keptFor(2000), 2);
 });

@@ -4,7 +4,7 @@ import { writeSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import pg from 'pg';
 
-import { Leases } from 'pg-lease';
+import { Leases, NotAcquired } from 'pg-lease';
 
 import { OwnError, connect, log, outcomeOf, tell } from './common.mjs';
 
@@ -87,6 +87,15 @@ async function run(id, names, options) {
   tell('end', id, await result.then((hasRun) => (hasRun ? 'done' : 'busy'), ofError));
 }
 
+async function acquire(id, names, options) {
+  const result = leases.acquireOrThrow(names, options).then((lease) => lease.release());
+  const ofError = (error) => {
+    if (!(error instanceof NotAcquired)) return outcomeOf(error);
+    return error.recoveryEnd ? `recovering ${error.recoveryEnd / 1000}` : 'busy';
+  };
+  tell('end', id, await result.then(() => 'done', ofError));
+}
+
 async function borrow(id) {
   const returned = once(ordersById, `job ${id}`);
   const result = pool.connect().then(async (client) => {
@@ -105,8 +114,10 @@ export async function obeyOrders(ttl) {
   const lines = createInterface({ input: process.stdin });
   tell('ready');
   for await (const line of lines) {
-    const [order, id, names, ...options] = line.split(' ');
-    if (order === 'run') void run(id, names.split(','), { ttl, ...Object.fromEntries(options.map(optionOf)) });
+    const [order, id, names, ...words] = line.split(' ');
+    const options = { ttl, ...Object.fromEntries(words.map(optionOf)) };
+    if (order === 'run') void run(id, names.split(','), options);
+    else if (order === 'acquire') void acquire(id, names.split(','), options);
     else if (order === 'borrow') void borrow(id);
     else if (order === 'release_all') void releaseAll(id);
     else if (order === 'cancel') calls.get(id).abort();
