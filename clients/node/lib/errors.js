@@ -148,16 +148,19 @@ const summaryOf = (error) => printable(() => error?.message || error?.code || er
 class Outage {
   #events;
   #minBackoff;
+  #maxBackoff;
   /** @type {number | undefined} */
   #since;
 
   /**
    * @param {{logThrottled: (topic: string, line: string) => void}} events
    * @param {number} minBackoff
+   * @param {number} maxBackoff
    */
-  constructor(events, minBackoff = BACKOFF) {
+  constructor(events, minBackoff = BACKOFF, maxBackoff = MAX_BACKOFF) {
     this.#events = events;
     this.#minBackoff = minBackoff;
+    this.#maxBackoff = maxBackoff;
   }
 
   /**
@@ -176,7 +179,7 @@ class Outage {
       this.#events.logThrottled(`${verb} ${summaryOf(error)}`, `could not ${verb} ${title}: ${summaryOf(error)}`);
       return time;
     }
-    const delay = Math.min((time - this.#since) / 4, (deadline - time) / 10, MAX_BACKOFF);
+    const delay = Math.min((time - this.#since) / 4, (deadline - time) / 10, this.#maxBackoff);
     return time + Math.max(delay, this.#minBackoff);
   }
 
