@@ -1,13 +1,16 @@
-"""Copies of the throw-away server, for tests of standbys. Each has only a socket in its folder."""
+"""Copies of the throw-away server, and Pgpools. Each has only a socket in its folder."""
 
 import os
 import shutil
+import signal
 import subprocess
 import tempfile
 from contextlib import closing
 from pathlib import Path
 
 import psycopg
+
+from helpers import until
 
 ORIGIN = os.environ["LEASE_SOCKET_DIR"]
 
@@ -51,3 +54,35 @@ class Standby:
 
     def _control(self, *action):
         run("pg_ctl", "-D", self._data, "-l", f"{self.host}/log", "-w", *action)
+
+
+class Pgpool:
+    """A running Pgpool that balances reads between the servers with those socket folders."""
+
+    def __init__(self, *backends):
+        self.host, port = tempfile.mkdtemp(), os.environ["PGPORT"]
+        settings = {
+            "listen_addresses": "",
+            "pcp_listen_addresses": "",
+            "pool_passwd": "",
+            "port": port,
+            "socket_dir": self.host,
+            "pcp_socket_dir": self.host,
+            "logdir": self.host,
+            "pid_file_name": f"{self.host}/pid",
+            "sr_check_user": "postgres",
+            "connection_cache": "off",
+        }
+        for number, host in enumerate(backends):
+            backend = {"hostname": host, "port": port, "weight": 1}
+            settings |= {f"backend_{key}{number}": value for key, value in backend.items()}
+        file = Path(self.host, "settings")
+        file.write_text("".join(f"{key} = '{value}'\n" for key, value in settings.items()))
+        command = ["/usr/sbin/pgpool", "-n", "-f", file, "-F", os.devnull]
+        self._process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
+        until(lambda: psycopg.pq.PGconn.ping(f"host={self.host}".encode()) == psycopg.pq.Ping.OK)
+
+    def close(self):
+        self._process.send_signal(signal.SIGINT)
+        self._process.wait()
+        shutil.rmtree(self.host)

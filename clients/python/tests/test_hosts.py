@@ -14,7 +14,7 @@ from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
 from helpers import nothing, until
 from pg_lease import Leases, aio
-from servers import ORIGIN, Standby
+from servers import ORIGIN, Pgpool, Standby
 
 PORT = os.environ["PGPORT"]
 
@@ -76,6 +76,36 @@ def test_standby_that_is_listed_first_is_passed_over(standby, sources):
             assert leases.run(name, nothing), name
 
 
+@pytest.mark.parametrize("order", [1, -1], ids=["standby first", "primary first"])
+def test_two_pgpools_run_all_jobs(standby, order, sources):
+    """Each reports the state of its first server, although it sends writes to the primary."""
+    backends = (standby.host, ORIGIN)[::order]
+    with closing(Pgpool(*backends)) as first, closing(Pgpool(*backends)) as second:
+        for name, source in sources(first.host, second.host).items():
+            with Leases(source) as leases:
+                assert leases.run(name, nothing) and leases.run(name, nothing, once="key"), name
+
+
+def test_list_of_only_standbys_is_an_outage(standby):
+    with Leases(f"host={standby.host},{standby.host}") as leases:
+        pytest.raises(psycopg.OperationalError, leases.run, "k", pytest.fail).match("read-only")
+
+
+def test_role_that_is_read_only_until_a_hook_has_run(standby, monkeypatch):
+    def allow_writes(db, _):
+        db.execute("SET default_transaction_read_only = off")
+        db.commit()
+
+    monkeypatch.setenv("PGOPTIONS", "-c default_transaction_read_only=on")
+    options = {"connect_args": {"host": f"{ORIGIN},{standby.host}"}}
+    engine = sqlalchemy.create_engine(
+        "postgresql+psycopg://", poolclass=sqlalchemy.NullPool, **options
+    )
+    sqlalchemy.event.listen(engine, "connect", allow_writes)
+    with Leases(engine) as leases:
+        assert leases.run("k", nothing)
+
+
 def test_hosts_from_the_environment_serve_an_async_pool_too(standby, monkeypatch):
     async def main():
         async with AsyncConnectionPool(min_size=2, open=False) as pool, aio.Leases(pool) as leases:
@@ -116,7 +146,7 @@ def test_jobs_keep_their_leases_in_a_switchover(sources, caplog):
     with ExitStack() as stack:
         old = stack.enter_context(closing(Standby(failover_grace=0)))
         old.promote()
-        new = stack.enter_context(closing(Standby(old.host)))
+        new = stack.enter_context(closing(Standby(old.host, failover_grace=0)))
         everyone = sources(old.host, new.host)
         objects = {name: stack.enter_context(Leases(source)) for name, source in everyone.items()}
         for name, leases in objects.items():

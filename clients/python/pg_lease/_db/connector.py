@@ -5,10 +5,11 @@ connection is refused because of the configuration.
 """
 
 import math
+from contextlib import suppress
 
 from .. import _timeouts as timeouts
 from .._clock import clock
-from .._errors import Unanswered, Unconnected, mark_as_timeout, one_line, sqlstate
+from .._errors import Unanswered, Unconnected, is_db_error, mark_as_timeout, one_line, sqlstate
 from .._process import Process
 from .policy import Policy, Route
 from .session import Server, Session
@@ -78,33 +79,56 @@ class Connector:
         return f" (raise {self._source.timeout_setting} to allow more time)"
 
     def _connect(self, route: Route, timeout: int) -> Session:
-        began, source = clock(), self._source
+        began, source, identity = clock(), self._source, CONSTANT_IDENTITY
         try:
-            identity = source.identity() if source.can_connect else CONSTANT_IDENTITY
+            identity = source.identity() if source.can_connect else identity
             handle = source.borrow() if route == Route.BORROW else source.connect(timeout)
             session = Session(handle, route == Route.BORROW, self._process)
         except Exception as error:
             is_prompt = clock() - began < timeouts.MAX_REFUSAL_DELAY
             if not self._first and is_prompt and source.is_refusal(error):
                 raise
-            # The caller receives the driver's error, so it gets the advice.
-            if "timeout expired" in str(error):
-                error.args = (str(error).strip() + self._advice(),)
-                mark_as_timeout(error)
-            message, state = one_line(error), sqlstate(error)
-            # The message is logged, and the library cannot validate the string of a function.
-            is_invalid_dsn = type(error).__name__ == "ProgrammingError" and not state
-            raise Unconnected(redacted(message) if is_invalid_dsn else message, state) from error
+            has_searched = route == Route.CONNECT and is_db_error(error) and source.seeks_primary()
+            if not (has_searched and (writable := self._connect_to_any_host(timeout))):
+                raise self._unconnected(error) from error
+            session = writable
         if not self._first:
             self._user, self._first = session.user, identity
         self.blocks_process, self.driver = session.driver.blocks_process, session.driver.module
         return session
 
+    def _connect_to_any_host(self, timeout: int) -> Session | None:
+        """Returns a session that can write, although no host has claimed to be the primary.
+
+        Pgpool reports the state of its first server, and a role can be read-only until a hook of
+        the pool has run. A dead host gets less time now, because it has already had its timeout.
+        """
+        session = None
+        with suppress(Exception):  # The first error explains more.
+            handle = self._source.connect(max(timeout // 2, 2), any_host=True)
+            session = Session(handle, False, self._process)
+            if session.is_writable(clock() + timeout):
+                return session
+        if session:
+            session.close()
+        return None
+
+    def _unconnected(self, error: Exception) -> Unconnected:
+        # The caller receives the driver's error, so it gets the advice.
+        if "timeout expired" in str(error):
+            error.args = (str(error).strip() + self._advice(),)
+            mark_as_timeout(error)
+        message, state = one_line(error), sqlstate(error)
+        # The message is logged, and the library cannot validate the string of a function.
+        is_invalid_dsn = type(error).__name__ == "ProgrammingError" and not state
+        return Unconnected(redacted(message) if is_invalid_dsn else message, state)
+
     def _inspect(self, session: Session, timeout: int) -> None:
         is_suspect = session.is_borrowed and clock() < self._pool_suspect_until
         until = clock() + min(timeouts.CONNECT_TIMEOUT, timeout if is_suspect else math.inf)
         try:
-            if session.is_borrowed and session.is_on_standby and self._source.seeks_primary():
+            may_be_standby = session.is_borrowed and self._source.seeks_primary()
+            if may_be_standby and session.is_on_standby(until):
                 raise Unconnected("the pool's connection leads to a standby")
             if session.is_borrowed and not is_suspect:
                 session.server = self._server_of_pool

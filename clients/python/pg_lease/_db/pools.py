@@ -105,8 +105,8 @@ class _PsycopgPool(_Pool):
         settings = (pool.conninfo, user, getattr(pool, "_drained_at", None))
         return Identity(settings, self._newest_user(tuple(pool._pool)))
 
-    def connect(self, timeout: int) -> Handle:
-        db = self._connect(timeout)
+    def connect(self, timeout: int, any_host: bool = False) -> Handle:
+        db = self._connect(timeout, any_host)
         try:
             if self.origin._configure:
                 self._call(self.origin._configure, db)
@@ -141,11 +141,11 @@ class _PsycopgPool(_Pool):
                 self._put(db)
         return self._call(pool.getconn)
 
-    def _connect(self, timeout: int) -> Any:
+    def _connect(self, timeout: int, any_host: bool) -> Any:
         pool = self.origin
         conninfo = (self._call(pool.conninfo) if callable(pool.conninfo) else pool.conninfo) or ""
         options = (self._call(pool.kwargs) if callable(pool.kwargs) else pool.kwargs) or {}
-        options = self._defaults(parse(conninfo) | options, timeout) | options
+        options = self._defaults(parse(conninfo) | options, timeout, any_host) | options
         return self._call(self._connection_class().connect, conninfo, **options)
 
     def _connection_class(self) -> Any:
@@ -223,8 +223,8 @@ class _Psycopg2Pool(_Pool):
                     raise
             time.sleep(timeouts.POOL_POLL_INTERVAL)
 
-    def _connect(self, timeout: int) -> Any:
-        options = self._defaults(self._given(), timeout) | self.origin._kwargs
+    def _connect(self, timeout: int, any_host: bool) -> Any:
+        options = self._defaults(self._given(), timeout, any_host) | self.origin._kwargs
         return self.driver.connect(*self.origin._args, **options)
 
     def _given(self) -> dict[str, Any]:
@@ -280,20 +280,20 @@ class _Engine(_Pool):
         proxy = self.origin.raw_connection()
         return proxy.driver_connection, lambda reuse: proxy.close() if reuse else proxy.invalidate()
 
-    def _connect(self, timeout: int) -> Any:
+    def _connect(self, timeout: int, any_host: bool) -> Any:
         # The first connection initializes the dialect. Only the engine's own pool keeps the
         # application's threads from using the dialect meanwhile.
         until = clock() + timeout
         while self._is_new() and self.is_full() and clock() < until:
             time.sleep(timeouts.ENGINE_POLL_INTERVAL)
-        pool = self.origin.pool
+        pool, seeks_primary = self.origin.pool, self.seeks_primary() and not any_host
         if self._is_new():
             db = _detached(pool)
-            if not self.seeks_primary():
+            if not seeks_primary:
                 return db
             db.close()
         pool = pool.recreate()  # A recreated pool has the same hooks.
-        if self.seeks_primary():
+        if seeks_primary:
             pool._creator = self._connect_to_primary
         return _detached(pool)
 

@@ -85,20 +85,21 @@ def count_hosts(given: Mapping[str, Any]) -> int:
 
 def choice_of_host(given: Mapping[str, Any]) -> dict[str, str]:
     """Returns the setting that finds the primary among several hosts, unless the user has one."""
-    has_chosen = given.get("target_session_attrs") or os.getenv("PGTARGETSESSIONATTRS")
+    has_chosen = "target_session_attrs" in given or os.getenv("PGTARGETSESSIONATTRS")
     return {} if has_chosen or count_hosts(given) == 1 else {"target_session_attrs": "read-write"}
 
 
 def defaults(given: Mapping[str, Any], timeout: int) -> dict[str, Any]:
     """Returns the library's defaults for the settings that the user has not given."""
     wanted = {**_DEFAULTS, "connect_timeout": os.environ.get("PGCONNECT_TIMEOUT", timeout)}
-    return {
-        key: value for key, value in (wanted | choice_of_host(given)).items() if key not in given
-    }
+    return {key: value for key, value in wanted.items() if key not in given}
 
 
 def with_service(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Adds the settings from the service file, except those that equal libpq's defaults."""
+    """Adds the settings from the service file, except those that equal libpq's defaults.
+
+    libpq does not tell where a value comes from, so those cannot be told from missing ones.
+    """
     service = given.get("service") or os.environ.get("PGSERVICE")
     # libpq reads the file only to connect. This sslmode makes that fail before any network access.
     options = options_of(driver, make_dsn(service=service, sslmode="invalid")) if service else []
