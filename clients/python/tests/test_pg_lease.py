@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from typing import Any
 from unittest import mock
@@ -26,10 +27,12 @@ from pg_lease import Error, Leases, Lost, NotAcquired, aio
 
 class Examples(unittest.TestCase):
     def test_1_job(self) -> None:
-        with Leases(DSN).acquire("daily-report"):
-            refusal = python("-m", "report").stdout
-        self.assertEqual(refusal, "not due, or another process is running the job\n")
-        self.assertEqual(python("-m", "report").stdout, "page 1\npage 2\npage 3\n")
+        with ThreadPoolExecutor() as threads, Leases(DSN).acquire("daily-report"):
+            job = threads.submit(python, "-m", "report")
+            until("SELECT FROM leases WHERE waiters > 0")
+        self.assertEqual(job.result().stdout, "page 1\npage 2\npage 3\n")
+        refusal = python("-m", "report").stdout
+        self.assertEqual(refusal, "not due, or another process is still running the job\n")
         self.assertEqual(state("daily-report"), "free, released")
         self.assertEqual(sql("SELECT state FROM lease_runs"), "succeeded")
 
