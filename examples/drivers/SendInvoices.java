@@ -8,12 +8,17 @@ class SendInvoices {
     Connection lease; // only for the lease
     volatile long stopAt;
 
-    boolean call(String function) throws SQLException {
-        try (PreparedStatement statement = lease.prepareStatement("SELECT " + function)) {
-            statement.setString(1, owner);
+    <T> T ask(Class<T> type, String sql, Object... values) throws SQLException {
+        try (PreparedStatement statement = lease.prepareStatement("SELECT " + sql)) {
+            for (int i = 0; i < values.length; i++) statement.setObject(i + 1, values[i]);
             ResultSet row = statement.executeQuery();
-            return row.next() && row.getBoolean(1);
+            row.next();
+            return row.getObject(1, type);
         }
+    }
+
+    boolean call(String function) throws SQLException {
+        return ask(Boolean.class, function, owner);
     }
 
     void renew() {
@@ -34,11 +39,17 @@ class SendInvoices {
 
     void attempt(String url) throws Exception {
         lease = DriverManager.getConnection(url);
-        try (Statement statement = lease.createStatement()) {
-            statement.execute("SELECT pg_sleep_until(lease_recovery_end())"); // after a failover
-        }
+        // After a failover, all processes sleep until the server grants leases again, and then only the first may do the job.
+        Timestamp due = ask(Timestamp.class, "now() FROM pg_sleep_until(lease_recovery_end())");
         stopAt = System.nanoTime() + 25_000_000_000L;
-        if (!call("lease_try('invoices', ?, '30 s')")) return; // another process does the job
+        Long turn = ask(Long.class, "CASE WHEN max(expiry) > ? THEN NULL"
+            + " WHEN lease_try('invoices', ?, '30 s') THEN coalesce(max(grants), 0) + 1 END"
+            + " FROM leases WHERE name = 'invoices'", due, owner);
+        if (turn == null) return; // another process does the job
+        if (ask(Long.class, "grants FROM leases WHERE name = 'invoices'") > turn) {
+            call("lease_release('invoices', ?)");
+            return; // another process did the job between the check and the attempt
+        }
         Thread renewals = new Thread(this::renew);
         renewals.setDaemon(true);
         renewals.start();

@@ -3,12 +3,14 @@
 CREATE EXTENSION IF NOT EXISTS lease;   -- remove this line if you use the hosted script
 CREATE TABLE IF NOT EXISTS report (made timestamptz);
 
--- After a failover, wait until the server grants leases again.
-SELECT pg_sleep_until(lease_recovery_end()) \gset
+-- After a failover, wait until the server grants leases again. The key stays that of the day when the job was due.
+\set every '1 day'
+\set zone 'Europe/Berlin'
+SELECT lease_period(:'every', :'zone', '0', now()) AS key FROM pg_sleep_until(lease_recovery_end()) \gset
 
 -- Take the lease for 30 s, unless today's report is done.
 SELECT gen_random_uuid() AS owner \gset
-SELECT lease_try_once_per('report', :'owner', '30 s', '1 day', 'Europe/Berlin', attempts => 3) AS token \gset
+SELECT lease_try_once_per('report', :'owner', '30 s', :'every', :'zone', attempts => 3, key => :'key') AS token \gset
 \if :{?token}
     SELECT lease_renew('report', :'owner', '30 s');   -- every 10 s of a long job. False: stop
     BEGIN;

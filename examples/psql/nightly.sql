@@ -2,9 +2,12 @@
 \set ON_ERROR_STOP on
 \set host `hostname`
 SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
--- After a failover, wait until the server grants leases again.
-SELECT pg_sleep_until(lease_recovery_end()) \gset
-SELECT lease_try_once_per('nightly-report', :'owner', '10 min', '1 day', 'Europe/Berlin', start => '3 h', attempts => 3) AS token \gset
+\set every '1 day'
+\set zone 'Europe/Berlin'
+\set start '3 h'
+-- After a failover, wait until the server grants leases again. The key stays that of the day when the job was due.
+SELECT lease_period(:'every', :'zone', :'start', now()) AS key FROM pg_sleep_until(lease_recovery_end()) \gset
+SELECT lease_try_once_per('nightly-report', :'owner', '10 min', :'every', :'zone', :'start', attempts => 3, key => :'key') AS token \gset
 \if :{?token}
     BEGIN;
     -- If report.sql fails, psql stops it, skips the command that sets "reported", and continues below.

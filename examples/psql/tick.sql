@@ -2,8 +2,11 @@
 \set ON_ERROR_STOP on
 \set host `hostname`
 SELECT :'host' || ':' || gen_random_uuid() AS owner \gset
--- After a failover, wait until the server grants leases again.
-SELECT pg_sleep_until(lease_recovery_end()) \gset
+-- After a failover, fail instead of waiting, because the `keep` of a late tick would block the next one.
+SELECT lease_recovery_end() IS NOT NULL AS recovering \gset
+\if :recovering
+    DO $$ BEGIN RAISE 'the server grants no leases yet, because it is recovering from a failover or crash'; END $$;
+\endif
 SELECT lease_try('tick', :'owner', '30 s') AS got \gset
 \if :got
     INSERT INTO ticks DEFAULT VALUES;

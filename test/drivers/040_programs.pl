@@ -1,6 +1,6 @@
 # The programs of examples/drivers, five times as fast. One of two processes does the job
 # and renews its lease. It stops when the lease is lost, and before the expiry if the server does not answer.
-# A job that is due after a failover is delayed.
+# A job that is due after a failover is delayed, and runs once.
 use strict;
 use warnings;
 use FindBin;
@@ -62,7 +62,7 @@ class Invoices {
 }
 JOB
 
-my $node = Lease::Node::make('programs', streaming => 1, 'lease.failover_grace' => '6 s');
+my $node = Lease::Node::make('programs', streaming => 1, 'lease.failover_grace' => '10 s');
 my %here = map { $_ => 1 } clients(map { $_->{client} } values %programs);
 my @all = map { { title => $_, %{ $programs{$_} } } } grep { $here{ $programs{$_}{client} } } sort keys %programs;
 my ($relay, $port) = Lease::Relay::start($node);
@@ -146,14 +146,56 @@ for my $p (@all)
 
 my $standby = Lease::Node::standby_of($node, 'standby');
 kill TERM => $relay;
-($relay, $ENV{PGPORT}) = Lease::Relay::start($standby);
-$node->stop('immediate');
-$standby->promote;
-start_all();
+my $far = Lease::Relay->new($standby);
+($relay, $ENV{PGPORT}) = @$far{qw(pid port)};
+$far->order('slow 0.3');
+
+sub steps { my ($p) = @_; return slurp_file("$p->{dir}/steps") =~ tr/\n// }
+
+sub wait_in
+{
+	my ($event, $count) = @_;
+	return $standby->poll_query_until('postgres', "SELECT count(*) FROM pg_stat_activity WHERE wait_event = '$event'", $count);
+}
+
+# From now on, each job ends after one step.
 for my $p (@all)
 {
+	unlink "$p->{dir}/steps";
 	append_to_file("$p->{dir}/done", '');
-	is(status($p->{running}), 0, "$p->{title}: a job that is due after a failover runs");
+	ok(eventually($p->{look}, q{SELECT state = 'expired' FROM leases}), "$p->{title}: the last lease expires");
+}
+$node->stop('immediate');
+$standby->promote;
+my @frozen = map { in_its_folder($_) } @all;
+my @awake = map { in_its_folder($_) } @all, @all;
+ok(wait_in('PgSleep', @frozen + @awake), 'after a failover, all processes wait');
+$_->{run}->signal('STOP') for @frozen;
+is(status($_), 0, 'a delayed process ends well') for @awake;
+$_->{run}->signal('CONT') for @frozen;
+is(status($_), 0, 'so does one that was frozen') for @frozen;
+is(steps($_), 1, "$_->{title}: the delayed job runs once") for @all;
+
+# The next tick runs the whole job while another process's backend is between its check and its attempt.
+$far->order('thaw');
+for my $p (@all)
+{
+	$p->{look} = Lease::Session->connect($standby, database => $p->{language});
+	$p->{look}->must($_) for 'SELECT pg_advisory_lock(1)', 'CREATE SCHEMA stalled',
+		q{CREATE FUNCTION stalled.lease_try(text, text, interval) RETURNS boolean
+		  RETURN (SELECT public.lease_try($1, $2, $3) FROM pg_advisory_xact_lock(1))},
+		"ALTER DATABASE $p->{language} SET search_path = stalled, public";
+	$p->{running} = in_its_folder($p);
+}
+ok(wait_in('advisory', scalar @all), 'the attempts stall');
+for my $p (@all)
+{
+	$p->{look}->must("ALTER DATABASE $p->{language} RESET search_path");
+	is(status(in_its_folder($p)), 0, "$p->{title}: the next tick ends well");
+	$p->{look}->must('SELECT pg_advisory_unlock(1)');
+	is(status($p->{running}), 0, 'so does the stalled process');
+	is(steps($p), 2, 'only one of them has done the job');
+	is($p->{look}->must('SELECT state FROM leases'), 'free', 'and the lease is free');
 }
 
 Lease::Node::unhurt($_) for $node, $standby;
