@@ -1,5 +1,5 @@
 # The programs of doc/requests.md, with default options. No order is paid twice, also through a restart of the server,
-# and another client can always log in. LONG=1 sends 10,000 orders.
+# and another client can always log in. In a recovery period, they respond with 503. LONG=1 sends 10,000 orders.
 use strict;
 use warnings;
 use FindBin;
@@ -21,7 +21,7 @@ use Time::HiRes qw(sleep);
 my $top = "$FindBin::Bin/../..";
 my $orders = $ENV{LONG} ? 10_000 : 300;
 my $senders = $ENV{LONG} ? 240 : 30;
-my $node = Lease::Node::make('requests', max_connections => 100);
+my $node = Lease::Node::make('requests', streaming => 1, max_connections => 100);
 $node->safe_psql('postgres', 'CREATE ROLE shop LOGIN; GRANT CREATE ON SCHEMA public TO shop; SET ROLE shop;' . examples('requests/tables.sql'));
 local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'shop', 'postgres');
 sub sql { my ($text) = @_; return $node->safe_psql('postgres', $text, extra_params => [ '-U', scalar getpwuid $> ]) }
@@ -134,17 +134,20 @@ sub transfers_and_events
 }
 
 my %here = map { $_ => 1 } clients(qw(psycopg3 node));
+my %commands;
 if ($here{node})
 {
 	my $folder = PostgreSQL::Test::Utils::tempdir();
 	system_or_bail('cp', '-r', "$top/build/drivers/node_modules", "$top/clients/node/examples/service.mjs", $folder);
 	system_or_bail('cp', '-r', "$top/clients/node", "$folder/node_modules/pg-lease");
-	takes_orders('Node.js', map { serve('node', "$folder/service.mjs") } 1, 2);
+	$commands{'Node.js'} = [ 'node', "$folder/service.mjs" ];
+	takes_orders('Node.js', map { serve(@{ $commands{'Node.js'} }) } 1, 2);
 	$_->{run}->kill_kill for splice @services;
 }
 if ($here{psycopg3})
 {
-	my @addresses = map { serve('env', "PYTHONPATH=$top/clients/python", $Lease::Clients::python, "$top/clients/python/examples/service.py") } 1, 2;
+	$commands{Python} = [ 'env', "PYTHONPATH=$top/clients/python", $Lease::Clients::python, "$top/clients/python/examples/service.py" ];
+	my @addresses = map { serve(@{ $commands{Python} }) } 1, 2;
 	takes_orders('Python', @addresses);
 	transfers_and_events($addresses[0]);
 }
@@ -164,6 +167,26 @@ for my $language (clients(qw(php ruby)))
 	paid_once($language, 5);
 	is(sql('SELECT DISTINCT grants FROM leases'), 8, "$language: each caller had its own tenure");
 	is(sql('SELECT DISTINCT state FROM leases'), 'free', "$language: each caller has released its lease");
+}
+
+$_->{run}->kill_kill for splice @services;
+$node->stop;
+$node->set_standby_mode;
+$node->start;
+$node->promote;
+my %addresses = map { $_ => serve(@{ $commands{$_} }) } keys %commands;
+my @poster = ($^X, '-MHTTP::Tiny', '-e', 'print HTTP::Tiny->new(proxy => undef, http_proxy => undef)->post(shift)->{status}');
+my %requests = map { $_ => start_program([ @poster, "$addresses{$_}/orders/6" ]) } keys %addresses;
+if ($addresses{Python})
+{
+	is(post("$addresses{Python}/webhooks/late"), 503, 'in a recovery period, an event is to be sent again');
+	ok($requests{Python}{run}->pumpable, 'that response comes while an order still waits');
+	is(sql(q{SELECT count(*) FROM lease_runs WHERE key = 'late'}), 0, 'and uses no attempt');
+}
+for my $language (sort keys %requests)
+{
+	ends($requests{$language});
+	is($requests{$language}{out}, 503, "$language: an order whose wait ends in the period is no conflict");
 }
 
 $_->{run}->kill_kill for splice @services;

@@ -78,8 +78,8 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         try:
             status = route(self.path)
-        except NotAcquired:
-            status = HTTPStatus.CONFLICT
+        except NotAcquired as error:
+            status = HTTPStatus.SERVICE_UNAVAILABLE if error.recovery_end else HTTPStatus.CONFLICT
         except Exception as error:
             logging.warning("%s has failed: %s", self.path, error)
             status = HTTPStatus.SERVICE_UNAVAILABLE
