@@ -28,19 +28,15 @@ subtest 'an unset variable leaves an option without its value' => sub {
 	unlike(leasectl(qw(ls -h --dbname=postgresql://me:SECRET@there)), qr/SECRET/, 'the message shows no password');
 };
 
-subtest 'no shell has expanded a name or key' => sub {
-	for my $text ('$(date +%F)', '$(date', 'release-${VERSION}', '`date +%F`', '$RELEASE', 'v$VERSION', '$CI_COMMIT_SHA-eu', 'app/$tag',
-		'app@$VERSION', '$git_sha1', '$ID')
-	{
-		like(leasectl('run', @$_, qw(-- true)), qr/^64\|\|leasectl: the (?:name|key) "\Q$text\E" was not expanded.*sh -c/, "run @$_")
-		  for [ 'job', '--once', $text ], [$text], [ 'job', '--also', $text ];
-	}
+subtest 'no shell has expanded a key' => sub {
+	like(leasectl(qw(run job --once), $_, qw(-- true)), qr/^64\|\|leasectl: the key "\Q$_\E" was not expanded.*sh -c/, "--once $_")
+	  for '$(date +%F)', '$(date', 'release-${VERSION}', '$RELEASE', '$git_sha1', '$ID';
 };
 
 my $names_cr = qr/^64\|\|leasectl: .*\\x0d" ends in a Windows line ending \(CR\): .*dos2unix/i;
 subtest 'a line end' => sub {
 	like(leasectl(@$_), $names_cr, "@$_" =~ s/\r/\\r/r)
-	  for [ 'run', "job\r", 'true' ], (map { [ 'run', 'job', $_, "x\r", 'true' ] } qw(--once --also --owner)),
+	  for [ 'run', "job\r", 'true' ], (map { [ 'run', 'job', $_, "x\r", 'true' ] } qw(--also --owner)),
 	  (map { [ $_, "job\r" ] } qw(ls runs waiters watch break reopen release-all forget)), [ qw(ls --watch 1s), "job\r" ], [ qw(forget job), "k\r" ],
 	  [ qw(hand-over job me --to), "you\r" ], [ qw(purge --older-than 0), "job\r" ], [ qw(purge --older-than 0 --prefix), "job\r" ];
 	like(leasectl(qw(hand-over job), "me\r"), qr/^64\|\|.*ends in a Windows line ending/s, 'the owner of a hand-over');
@@ -51,10 +47,13 @@ is(sql('SELECT count(*) FROM leases') . sql('SELECT count(*) FROM lease_runs'), 
 subtest 'similar arguments work' => sub {
 	my @tell = (qw(-- sh -c), 'printf %s "$LEASE_RUN_KEY"');
 	is(leasectl(qw(run job --once), $_, @tell), "0|$_|", "--once $_")
-	  for qw(- -1 -v2 -draining --x --- US$ $5 Outer$Inner Outer$INNER $2b$10$abcd ~$Report.docx $aBcDeF it`s), "a\rb";
+	  for qw(- -1 -v2 -draining --x --- US$ $5 Outer$Inner Outer$INNER $2b$10$abcd ~$Report.docx $aBcDeF it`s), "a\rb",
+	  '$web/index.html', 'arn:aws:lambda:eu-west-1:1:function:f:$LATEST', 'app@$VERSION', '`quoted`';
+	is(leasectl('run', $_, '--also', "$_ too", qw(echo ran)), "0|ran\n|", "the name $_") for 'migrate-${ENV}', '$(constant)', '$NAME';
 	is(leasectl(qw(run job), "--once=$_", @tell), "0|$_|", "--once=$_") for qw(-- --verbose);
 	is(leasectl(qw(run job --note), '-- costs $(5) --', 'true'), '0||', 'a note is free text');
-	like(leasectl(qw(run job --once), "v1\n", 'true'), qr/\A0\|\|leasectl: warning: key "v1\\n" .* ends in a line break[^\n]*\n\z/, 'a key that ends in LF gets one warning');
+	like(leasectl(qw(run job --once), $_, qw(echo ran)), qr/\A0\|ran\n\|leasectl: warning: key .* ends in a line break[^\n]*\n\z/, 'a key that ends in LF or CR gets one warning')
+	  for "v1\n", qq{"etag"\r};
 	is(leasectl(qw(run job --tt 5s --wai 1s --verb true)) =~ s/\|.*//sr, 0, 'a unique abbreviation of an option');
 };
 

@@ -15,16 +15,12 @@ void refuse_line_break(const std::string &what, const std::string &text) {
         throw Failure(exit_usage, subject + " ends in a line break: remove it");
 }
 
-void refuse_unexpanded(const std::string &what, const std::string &text) {
-    // The server refuses a longer text, on which std::regex could overflow the stack.
+void refuse_unexpanded_key(const std::string &key) {
+    // The server refuses a longer key, on which std::regex could overflow the stack.
     constexpr std::size_t max_size = 255;
-    if (text.find_first_of("$`") == std::string::npos || text.size() > max_size)
-        return;
-    // $NAME counts only as a word of its own, because class names and hashes also contain "$".
-    const std::regex unexpanded(
-        R"(\$[({]|`.+`|(^|[-_.:/@ ])v?\$([A-Z_][A-Z0-9_]+|[a-z_][a-z0-9_]{2,})($|[-.:/@ ]))");
-    if (std::regex_search(text, unexpanded))
-        throw Failure(exit_usage, what + " " + quoted(text) +
+    if (key.find('$') != std::string::npos && key.size() <= max_size &&
+        std::regex_search(key, std::regex(R"(\$[({]|^\$([A-Z_][A-Z0-9_]*|[a-z_][a-z0-9_]*)$)")))
+        throw Failure(exit_usage, "the key " + quoted(key) +
                                       " was not expanded, so it would never change: write its "
                                       "value, or call leasectl from a shell, as in sh -c 'exec "
                                       "leasectl ...'");

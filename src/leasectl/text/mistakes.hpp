@@ -8,11 +8,11 @@
 
 namespace leasectl {
 
-// Such a text looks like the one without the line break, but names another lease, owner or key.
+// Such a text looks like the one without the line break, but names another lease or owner.
 void refuse_line_break(const std::string &what, const std::string &text);
 
 // Refuses a variable or command substitution that no shell has expanded.
-void refuse_unexpanded(const std::string &what, const std::string &text);
+void refuse_unexpanded_key(const std::string &key);
 
 // Refuses operands that end in a line break. The database can have such names, so commands other
 // than run call this only after they have found nothing.
