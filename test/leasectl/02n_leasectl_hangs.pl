@@ -21,10 +21,10 @@ my $recorded = 'lease_run_check#2 lease_run_start_per lease_run_finish lease_rel
 
 # Each row has the options, the requests at which leasectl may give up, and those after which the job must run.
 my @complete_runs = (
-	[ '',                          'connect query',                 'lease_try lease_release' ],
-	[ '--also',                    'connect query',                 'lease_try_all lease_release' ],
-	[ '--once k',                  'connect query lease_run_check', "lease_try $recorded" ],
-	[ '--once k --also',           'connect query lease_run_check', "lease_try_all $recorded" ],
+	[ '',                          'connect', 'query lease_try lease_release' ],
+	[ '--also',                    'connect', 'query lease_try_all lease_release' ],
+	[ '--once k',                  'connect', "query lease_run_check lease_try $recorded" ],
+	[ '--once k --also',           'connect', "query lease_run_check lease_try_all $recorded" ],
 	[ '--wait 15',                 '', 'connect query lease_acquire lease_release' ],
 	[ '--wait 15 --also',          '', 'connect query lease_acquire_all lease_release' ],
 	[ '--once k --wait 15',        '', "connect query lease_run_check lease_acquire $recorded" ],
@@ -39,8 +39,8 @@ my @special_runs = (
 	[ '',         '', 'lease_renew', is_late => 1, script => 'sleep 11' ],
 	[ '--once k', '', 'lease_renew', is_late => 1, script => 'sleep 11' ],
 	[ '--once k', '', 'lease_renew', is_late => 1, script => 'sleep 11; exit 3', %fails ],
-	[ '--once k --note n', 'lease_set_note lease_try lease_set_note#2', '' ],
-	[ '--once k --keep 1h', 'lease_renew', 'lease_release' ],
+	[ '--once k --note n', 'lease_try lease_set_note#2', 'lease_set_note' ],
+	[ '--once k --keep 1h', '', 'lease_renew lease_release' ],
 	[ '--once k --owner me', '', $recorded ],
 	[ '--once-per 1d --zone UTC', '', 'lease_run_start_per' ],
 	[ '--once k', '', 'lease_run_finish lease_release', script => 'exit 3', %fails ],
@@ -112,6 +112,20 @@ for my $case (@cases)
 	  or diag($case->{run}->err);
 	if ($gave_up) { isnt($case->{run}->err, '', "$title: leasectl says why") }
 	else { unlike($case->{run}->err, qr/lost|used up|could not (?:record|release)|transaction|warning: lease/, "$title: no false alarm") }
+}
+
+for my $command ([ 'watch job', qw(query lease_watch leases) ], [ 'ls --watch 1s', qw(query leases) ])
+{
+	my ($words, @requests) = @$command;
+	for my $request (@requests)
+	{
+		push @relays, my $relay = Lease::Relay->new($node);
+		$relay->order("fault drop response $request");
+		my $watch = Lease::Ctl::start($node, split(' ', $words), { PGHOST => '127.0.0.1', PGPORT => $relay->{port} });
+		Lease::Ctl::wait_for(sub { $watch->out || $watch->ends(0) });
+		$watch->signal('TERM');
+		like($watch->status . '|' . $watch->err, qr/\Akilled by 15\|leasectl: retrying: /, "$words reconnects after its first $request");
+	}
 }
 
 for my $case (@too_short)

@@ -144,7 +144,6 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
     const std::string sql = view.select + (name.empty() ? view.of_all : view.of_name) +
                             (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
     Client client(connection, view.needs);
-    client.connect();
     Reader reader(client);
     const auto read_rows = [&](Usec deadline) {
         std::vector<Row> rows = reader.query({sql, name}, deadline);
@@ -155,6 +154,7 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
     return client.with_grant_hints(view.objects, [&] {
         if (period) {
             Poller poller;
+            client.begin([&] { client.connect(); });
             client.repeat([&] {
                 show(view, read_rows(boot_now() + list_timeout), line.has("json"), true);
                 // A standby lacks the primary's waiters, so the next refresh looks for the primary.

@@ -1,7 +1,6 @@
 #include "leasectl/db/client.hpp"
 
 #include "leasectl/db/explain.hpp"
-#include "leasectl/db/outage.hpp"
 #include "leasectl/db/password.hpp"
 #include "leasectl/db/requirements.hpp"
 #include "leasectl/text/log.hpp"
@@ -89,21 +88,42 @@ std::vector<Row> Client::query(const std::string &sql, const std::vector<Value> 
     return std::move(response.rows);
 }
 
+void Client::begin(const std::function<void()> &work) {
+    try {
+        work();
+    } catch (const RequestError &error) {
+        if (!session_.was_cut_off())
+            throw;
+        back_off(error);
+        retry(work);
+    }
+}
+
 void Client::repeat(const std::function<void()> &work) {
-    Outage outage;
+    for (;;)
+        retry(work);
+}
+
+void Client::retry(const std::function<void()> &work) {
     for (;;) {
         try {
             work();
-            outage.end();
+            outage_.end();
+            return;
         } catch (const RequestError &error) {
-            if (error.is_final)
-                throw;
-            if (outage.add(error.what()))
-                say("retrying: " + std::string(error.what()));
-            session_.close(); // after a failover, another server is the primary
-            poller_.wait({}, boot_now() + outage.backoff(reconnect_interval));
+            back_off(error);
         }
     }
+}
+
+// Throws the error if it is permanent.
+void Client::back_off(const RequestError &error) {
+    if (error.is_final)
+        throw error;
+    if (outage_.add(error.what()))
+        say("retrying: " + std::string(error.what()));
+    session_.close(); // after a failover, another server is the primary
+    poller_.wait({}, boot_now() + outage_.backoff(reconnect_interval));
 }
 
 int Client::with_grant_hints(const std::string &objects, const std::function<int()> &work) {

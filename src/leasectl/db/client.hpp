@@ -1,6 +1,7 @@
 // A blocking wrapper around Session, for the commands that have no lease to renew.
 #pragma once
 
+#include "leasectl/db/outage.hpp"
 #include "leasectl/db/session.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/os/signals.hpp"
@@ -37,6 +38,10 @@ public:
 
     Session &session() { return session_; }
 
+    // Calls the `work` that precedes repeat(), and retries it only after its connection is lost. A
+    // wrong address therefore fails immediately.
+    void begin(const std::function<void()> &work);
+
     // Calls `work` in a loop. If a request fails, reconnects and retries, unless the error is
     // permanent.
     [[noreturn]] void repeat(const std::function<void()> &work);
@@ -48,11 +53,14 @@ public:
 private:
     bool is_connected() const { return session_.state() == Session::State::idle; }
     void handle_signals();
+    void retry(const std::function<void()> &work);
+    void back_off(const RequestError &error);
 
     ConnectionOptions &options_;
     Needs needs_;
     Session session_;
     Poller poller_;
+    Outage outage_;
     std::optional<Signals> signals_;
     int signal_ = 0;
     Usec give_up_at_ = never;

@@ -45,6 +45,7 @@ private:
     Attempt &attempt_;
     Requests requests_;
     Tenure tenure_;
+    Value doubt_;                   // the error of a lost attempt that may cause the next refusal
     bool may_be_held_ = false;      // also true while an attempt is in doubt
     bool may_have_started_ = false; // the server has recorded a start, or its response was lost
     bool was_refused_ = false;      // a call of a procedure has been refused

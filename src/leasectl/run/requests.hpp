@@ -19,8 +19,8 @@ public:
     void set_wait_end(Usec until) { until_ = until; }
 
     // Opens the session if it is closed. With `extend_wait`, keeps trying for the in-doubt timeout
-    // after the wait has ended. If a response is lost after the wait, that timeout starts again,
-    // once, so that a request that hangs is repeated too.
+    // after the wait has ended. The first response that is lost after the wait always starts that
+    // timeout, so that any request is repeated whose connection breaks or hangs.
     void connect(bool extend_wait);
     void extend_retries(Usec end) { retry_until_ = end; } // the earliest end of an extended wait
 
@@ -53,6 +53,7 @@ public:
 
 private:
     void open(Usec deadline);
+    void note_loss();
     void handle_signals();
     void sleep_until(Usec time);
     bool supply_password();
