@@ -30,7 +30,8 @@ subtest 'a switchover' => sub {
 	$first->enable_streaming($next);
 	$first->start;
 	like(leasectl('ls', \%both), qr/^0\|.*^job +held/ms, 'without a primary, ls reads a standby');
-	like(leasectl(qw(run other true), \%both), qr/^69\|\|.*read-only/, 'and run fails');
+	like(leasectl(qw(run other true), \%both), qr/^69\|\|.*read-only transaction; no host is the primary: .*session is read-only/, 'and run fails');
+	like(leasectl(qw(run job true), \%both), qr/^69\|\|.*read-only transaction/, 'even if the standby shows a holder');
 	my $list = Lease::Ctl::start($first, qw(waiters --watch 100ms), \%both);
 	$list->prints(qr/^NAME/) or die $list->err;
 	$next->promote;

@@ -138,7 +138,6 @@ void show(const View &view, const std::vector<Row> &rows, bool json, bool again)
 // A limit of 0 lists all rows.
 int list(const CommandLine &line, const View &view, int limit = 0) {
     ConnectionOptions connection = connection_options(line);
-    connection.only_reads = true;
     const std::optional<Usec> period = line.duration("watch");
     const std::vector<Value> name(line.operands.begin(), line.operands.end());
     const std::string sql = view.select + (name.empty() ? view.of_all : view.of_name) +

@@ -58,15 +58,24 @@ PGconn *open_with(Opener open, const ConnectionOptions &options, const char *nam
     return (*open)(keywords.names.data(), keywords.values.data(), 1);
 }
 
+// A pooler can report the state of a standby although it sends writes to the primary, so any host
+// will do if none claims to be the primary.
 ConnectResult connect(const ConnectionOptions &options) {
     // During the attempt, libpq prints the server's notices to `stderr`, like its own warnings.
     const StderrCapture capture;
-    PGconn *connection = open_with(PQconnectdbParams, options);
-    if (PQstatus(connection) != CONNECTION_OK && options.seeks_primary && options.only_reads) {
-        PQfinish(connection);
-        connection = open_with(PQconnectdbParams, options, "target_session_attrs", "any");
+    const Usec started_at = boot_now();
+    ConnectResult result;
+    result.connection = open_with(PQconnectdbParams, options);
+    // Waiting twice for a dead host would keep a holder from finding the promoted standby in time.
+    const bool is_failing_over =
+        options.had_primary && boot_now() - started_at >= min_connect_timeout / 2;
+    if (PQstatus(result.connection) != CONNECTION_OK && options.seeks_primary && !is_failing_over) {
+        result.search_error = without_quoted_passwords(one_line(PQerrorMessage(result.connection)));
+        PQfinish(result.connection);
+        result.connection = open_with(PQconnectdbParams, options, "target_session_attrs", "any");
     }
-    return {connection, one_line(capture.text().c_str())};
+    result.notices = one_line(capture.text().c_str());
+    return result;
 }
 
 // Returns true if libpq would connect to whichever of several hosts responds first. It shows the

@@ -23,7 +23,7 @@ struct ConnectionOptions {
     bool verbose = false;       // also prints messages that matter only for troubleshooting
     bool quiet = false;         // prints no warnings or notices from the server
     bool seeks_primary = false; // there are several hosts, of which leasectl prefers the primary
-    bool only_reads = false;    // a standby will do if no primary is found
+    bool had_primary = false;   // a host that claims to be the primary has granted a lease
 };
 
 // Reads -h -p -U -d -w -W. Call it once, at startup. Throws Failure.
@@ -36,7 +36,8 @@ void default_connect_timeout(Usec timeout);
 // The result of a connection attempt. A failed connection contains the error message.
 struct ConnectResult {
     PGconn *connection = nullptr;
-    std::string notices; // the server's notices and libpq's warnings, on one line
+    std::string notices;      // the server's notices and libpq's warnings, on one line
+    std::string search_error; // why no host of a list was accepted as the primary, or empty
 };
 
 // Connects in a background thread, because only libpq's blocking function moves on to the next host

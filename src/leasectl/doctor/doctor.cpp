@@ -33,7 +33,6 @@ int report(const CommandLine &line, const std::vector<Row> &findings) {
 }
 
 int examine(const CommandLine &line, ConnectionOptions &connection) {
-    connection.only_reads = true;
     Client client(connection, Needs::nothing);
     client.connect();
     return client.with_grant_hints(objects_of_leases + ",lease_waiters", [&] {

@@ -60,6 +60,7 @@ int run_command(const CommandLine &line) {
     }
     if (options.verbose)
         log_grant(acquisition.tenure(), attempt);
+    options.connection.had_primary = !session.is_standby();
     // A holder needs time to try several connections before its deadline.
     session.set_timeout(std::min(slow_response_timeout(options.ttl), response_timeout));
     return supervise(options, session, signals, acquisition.tenure(), attempt);
