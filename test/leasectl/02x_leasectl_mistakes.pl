@@ -37,7 +37,7 @@ my $names_cr = qr/^64\|\|leasectl: .*\\x0d" ends in a Windows line ending \(CR\)
 subtest 'a line end' => sub {
 	like(leasectl(@$_), $names_cr, "@$_" =~ s/\r/\\r/r)
 	  for [ 'run', "job\r", 'true' ], (map { [ 'run', 'job', $_, "x\r", 'true' ] } qw(--also --owner)),
-	  (map { [ $_, "job\r" ] } qw(ls runs waiters watch break reopen release-all forget)), [ qw(ls --watch 1s), "job\r" ], [ qw(forget job), "k\r" ],
+	  (map { [ $_, "job\r" ] } qw(ls runs waiters watch break reopen release-all forget)), [ qw(ls --watch 1s), "job\r" ],
 	  [ qw(hand-over job me --to), "you\r" ], [ qw(purge --older-than 0), "job\r" ], [ qw(purge --older-than 0 --prefix), "job\r" ];
 	like(leasectl(qw(hand-over job), "me\r"), qr/^64\|\|.*ends in a Windows line ending/s, 'the owner of a hand-over');
 	like(leasectl('run', "job\n", 'true'), qr/^64\|\|leasectl: the name .* ends in a line break/, 'a name that ends in LF');
@@ -54,6 +54,7 @@ subtest 'similar arguments work' => sub {
 	is(leasectl(qw(run job --note), '-- costs $(5) --', 'true'), '0||', 'a note is free text');
 	like(leasectl(qw(run job --once), $_, qw(echo ran)), qr/\A0\|ran\n\|leasectl: warning: key .* ends in a line break[^\n]*\n\z/, 'a key that ends in LF or CR gets one warning')
 	  for "v1\n", qq{"etag"\r};
+	like(leasectl(qw(forget job), "other\r"), qr/^1\|"job" has no run for the key/, 'forget treats such a key like any other');
 	is(leasectl(qw(run job --tt 5s --wai 1s --verb true)) =~ s/\|.*//sr, 0, 'a unique abbreviation of an option');
 };
 

@@ -66,7 +66,9 @@ int report(Client &client, const CommandLine &line, const Change &change,
     if (!response.ok)
         throw RequestError(response);
     if (response.rows.empty()) {
-        refuse_line_breaks(line);
+        refuse_line_break("the argument", line.operands.front());
+        if (change.is_hand_over)
+            refuse_line_break("the argument", line.operands[1]);
         print(change.nothing + "\n");
         if (change.lease && is_unknown_name(client, *change.lease))
             say("no lease is named " + quoted(*change.lease) +

@@ -146,8 +146,8 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
     Reader reader(client);
     const auto read_rows = [&](Usec deadline) {
         std::vector<Row> rows = reader.query({sql, name}, deadline);
-        if (rows.empty())
-            refuse_line_breaks(line);
+        if (rows.empty() && !name.empty())
+            refuse_line_break("the argument", *name.front());
         return rows;
     };
     return client.with_grant_hints(view.objects, [&] {

@@ -1,5 +1,6 @@
 #include "leasectl/text/mistakes.hpp"
 
+#include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
 
 #include <regex>
@@ -24,11 +25,6 @@ void refuse_unexpanded_key(const std::string &key) {
                                       " was not expanded, so it would never change: write its "
                                       "value, or call leasectl from a shell, as in sh -c 'exec "
                                       "leasectl ...'");
-}
-
-void refuse_line_breaks(const CommandLine &line) {
-    for (const std::string &operand : line.operands)
-        refuse_line_break("the argument", operand);
 }
 
 } // namespace leasectl
