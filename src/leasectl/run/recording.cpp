@@ -42,7 +42,7 @@ Response Recording::exec(const Statement &first, const Statement &again) {
         }
         take_turns(failures_ == 0 ? first : again);
         handle_signals();
-        poller_.wait({session_.poll_fd(), {signals_.fd(), POLLIN, 0}}, next());
+        poller_.wait({session_.poll_fd(), renewals_.poll_fd(), {signals_.fd(), POLLIN, 0}}, next());
     }
     if (turn_ != Turn::in_flight && !renewals_.error().empty())
         return failure("", renewals_.error());
@@ -81,7 +81,7 @@ void Recording::take_turns(const Statement &statement) {
         return;
     const Usec wait = failures_ == 0 ? first_timeout_ : 0;
     session_.send(statement,
-                  now + wait +
+                  now + wait + renewals_.response_time() +
                       std::clamp(slow_response_timeout(tenure_.ttl), second, response_timeout));
     turn_ = Turn::in_flight;
     cancel_at_ = failures_ == 0 ? now + wait : never;
@@ -122,7 +122,7 @@ void Recording::handle_signals() {
 }
 
 Usec Recording::until() const {
-    const Usec limit = std::min(give_up_at_, outage_deadline_);
+    const Usec limit = std::min(give_up_at_, outage_deadline_) + 2 * renewals_.response_time();
     return std::min(tenure_.deadline(), std::max(limit, repeat_until_));
 }
 

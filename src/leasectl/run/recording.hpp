@@ -1,6 +1,6 @@
 // Sends the statements that record the end of a run, and renews the tenure meanwhile.
 // Invariant: the record and the renewals take turns on one connection, and the record never waits
-// for a lock for longer than the renewal timeout, so a role needs only one connection.
+// for a lock for longer than a sixth of the TTL, so a role needs only one connection.
 #pragma once
 
 #include "leasectl/os/signals.hpp"
