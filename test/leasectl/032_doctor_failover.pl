@@ -24,6 +24,14 @@ sub apply
 	return $node->safe_psql($form, $remedy =~ s/^set /ALTER DATABASE $form SET /r);
 }
 
+# Makes it look as if nobody had renewed the leases of "me" for 20 s.
+sub neglect
+{
+	my ($form) = @_;
+	my $table = $form eq 'hosted' ? 'lease_internal.lease_row' : 'dist_lock';
+	return $node->safe_psql($form, qq{UPDATE $table SET renewed_at = renewed_at - interval '20 s', expiry = expiry - interval '20 s' WHERE owner = 'me'});
+}
+
 $node->safe_psql($_, q{SELECT lease_try('long', 'me', '10 min'), lease_try('longer', 'me', '1 h')}) for qw(extension hosted);
 is(findings($_), "0\nok: no standby", "$_: without a standby, a long TTL is fine") for qw(extension hosted);
 
@@ -32,21 +40,48 @@ my ($grant) = findings('hosted') =~ /^hint: .*needless recovery period.*: (GRANT
 ok($grant, 'hosted: a hint names the GRANT');
 $node->safe_psql('hosted', $grant);
 
-my $risk = 'warning: after a failover to an asynchronous standby, two owners may hold';
+my $risk = 'after a failover to an asynchronous standby, two owners may hold';
 for my $form (qw(extension hosted))
 {
-	my ($remedy) = findings($form) =~ /\A1\n$risk "longer", because its TTL of 3600 s exceeds the recovery period of \S+ \(2 leases do\); shorten the TTL, or (.*)\z/;
-	ok($remedy, "$form: a TTL above the period is a warning");
+	neglect($form);
+	my $exceeds = qr/because its TTL of 3600 s exceeds the recovery period of \S+/;
+	my ($remedy) = findings($form) =~ /\A1\nwarning: $risk "longer", $exceeds, and it is not renewed every 10 s \(2 leases are affected\); shorten the TTL, or (.*)\z/;
+	ok($remedy, "$form: a TTL above the period is a warning without renewals");
+	$node->safe_psql($form, q{SELECT lease_renew('longer', 'me', '1 h')});
+	like(findings($form), qr/\A1\nwarning: $risk "long", .*\nhint: $risk "longer" if its holder stops renewing/, "$form: a renewed lease does not hide another");
+	$node->safe_psql($form, q{SELECT lease_renew('long', 'me', '10 min')});
+	like(findings($form), qr/\A0\nhint: $risk "longer" if [^\n]*, $exceeds \(2 leases are affected\); shorten the TTL, or \Q$remedy\E\z/, "$form: renewed leases get a hint");
+	apply($form, $remedy =~ s/3600/5/r);
+	like(findings($form), qr/\A1\nwarning: $risk "longer", $exceeds \(2/, "$form: unless the period is too short for a renewal");
+
+	$node->safe_psql($form, q{SELECT lease_try('day', 'other', '24 h'), lease_try('days', 'other', '24 h 1 s')});
+	like(findings($form), qr/ "days", .*; shorten the TTL\z/, "$form: doctor advises no period above one day");
+	$node->safe_psql($form, q{SELECT lease_release('days', 'other')});
+	apply($form, findings($form) =~ / "day", .*; shorten the TTL, or (.*)\z/);
+	like(findings($form), qr/\A0\nok: /, "$form: but one day can be set");
+	$node->safe_psql($form, q{SELECT lease_release('day', 'other')});
+
 	apply($form, $remedy);
 	like(findings($form), qr/\A0\nok: after a failover, the server grants no lease for (?:1h|01:00:00)\z/, 'and its remedy works');
 
 	$node->safe_psql($form, q{SELECT lease_release_all('me'), lease_try('usual', 'me', '30 s')});
 	apply($form, $remedy =~ s/3600/0/r);
-	($remedy) = findings($form) =~ /\A1\n$risk the same lease; (.*failover_grace.*)\z/;
+	($remedy) = findings($form) =~ /\A1\nwarning: $risk the same lease; (.*failover_grace.*)\z/;
 	ok($remedy, "$form: so is a protection that is off");
 	apply($form, $remedy);
 	like(findings($form), qr/\A0\nok: [^\n]*\z/, 'and its remedy works');
 }
+
+for my $form (qw(extension hosted))
+{
+	$node->safe_psql($form, q{SELECT lease_try('long', 'me', '10 min')});
+	neglect($form);
+}
+my $synchronous = Lease::Node::standby_of($node, 'synchronous', synchronous => 1);
+like(findings($_), qr/\A0\nok: a synchronous standby .*\nhint: $risk "long", .* not renewed/, "$_: with a synchronous standby too, there is only a hint")
+  for qw(extension hosted);
+$node->safe_psql('postgres', 'ALTER SYSTEM RESET synchronous_standby_names; SELECT pg_reload_conf()');
+$synchronous->stop;
 
 $node->safe_psql('hosted', 'REVOKE EXECUTE ON FUNCTION pg_control_system FROM PUBLIC');
 like(findings('hosted'), qr/\A1\nwarning: this server is unprotected: it hides its timeline[^\n]*\z/, 'a hidden timeline is a warning');

@@ -24,12 +24,17 @@ constexpr const char *standbys_query = R"(
                  r.sync_state OPERATOR(pg_catalog.=) ANY ('{sync,quorum}') AS confirms
           FROM pg_catalog.pg_stat_replication AS r, pg_catalog.pg_stat_get_activity(r.pid) AS a) AS client)";
 
-// Returns the held lease with the longest TTL above $1, and the number of such leases.
+constexpr Usec max_failover_grace = minute * 60 * 24;
+constexpr Usec max_renewal_age = max_renewal_interval * 3 / 2; // One renewal may time out.
+
+// Divides the held leases with a TTL above $1 into those that were acquired or renewed within $2,
+// and the others. For each group, returns the lease with the longest TTL, and the number of leases.
 constexpr const char *longest_ttl_query = R"(
-    SELECT name, ceil(extract(epoch FROM ttl)), count(*) OVER ()
-    FROM (SELECT name, CASE WHEN isfinite(expiry) AND isfinite(renewed_at) THEN expiry - renewed_at END AS ttl
+    SELECT DISTINCT ON (is_renewed) name, ceil(extract(epoch FROM ttl)), count(*) OVER (PARTITION BY is_renewed), is_renewed
+    FROM (SELECT name, CASE WHEN isfinite(expiry) AND isfinite(renewed_at) THEN expiry - renewed_at END AS ttl,
+                 renewed_at > now() - $2::interval AS is_renewed
           FROM @.leases WHERE state = 'held') AS l
-    WHERE ttl > $1::interval ORDER BY ttl DESC, name LIMIT 1)";
+    WHERE ttl > $1::interval ORDER BY is_renewed, ttl DESC, name)";
 
 // Returns the hosted script's owner if it cannot see when a promotion happened. That matters only
 // if there is a standby ($1), or if there has been a promotion.
@@ -61,7 +66,7 @@ void Examination::replication() {
     if (uses_failover_grace && script_version_ && hides_timeline(has_standby, has_asynchronous))
         return;
     if (has_asynchronous)
-        asynchronous_standby();
+        asynchronous_standby(row[1] != "0");
 }
 
 void Examination::synchronous_standby(bool is_connected, bool sees_states) {
@@ -82,30 +87,44 @@ void Examination::synchronous_standby(bool is_connected, bool sees_states) {
                     "be promoted, or make sure that a failover stops the old primary first");
 }
 
-void Examination::asynchronous_standby() {
+void Examination::asynchronous_standby(bool has_synchronous) {
     const Grace period = failover_grace_ && failover_grace_->length > recovery_grace_.length
                              ? *failover_grace_
                              : recovery_grace_;
-    const auto remedy = [this](const std::string &seconds) -> std::string {
-        if (!failover_grace_)
-            return "upgrade lease on the server to 1.10 or later";
-        return client_.session().is_extension()
-                   ? "set lease.failover_grace = '" + seconds + " s'"
-                   : "CALL lease_internal.configure('failover_grace', '" + seconds + " s')";
-    };
     const std::string risk = "after a failover to an asynchronous standby, two owners may hold ";
     if (period.length == 0) {
-        warn(check, risk + "the same lease; " + remedy("30"));
+        warn(check, risk + "the same lease; " + how_to_set_period("30"));
         return;
     }
-    const std::vector<Row> rows = probe(longest_ttl_query, {interval_literal(period.length)});
+    const std::vector<Row> rows = probe(
+        longest_ttl_query, {interval_literal(period.length), interval_literal(max_renewal_age)});
     if (rows.empty())
         ok(check, "after a failover, the server grants no lease for " + period.text);
-    for (const Row &row : rows)
-        warn(check, risk + quoted(*row[0]) + ", because its TTL of " + *row[1] +
-                        " s exceeds the recovery period of " + period.text +
-                        (row[2] == "1" ? "" : " (" + *row[2] + " leases do)") +
-                        "; shorten the TTL, or " + remedy(*row[1]));
+    for (const Row &row : rows) {
+        // In a shorter period, a holder may make no renewal that could tell it of a loss.
+        const bool is_renewed = row[3] == "t" && period.length > max_renewal_interval;
+        std::string message = risk + quoted(*row[0]);
+        if (is_renewed)
+            message += " if its holder stops renewing or cannot reach the new primary";
+        message +=
+            ", because its TTL of " + *row[1] + " s exceeds the recovery period of " + period.text;
+        if (row[3] != "t")
+            message += ", and it is not renewed every " + format_duration(max_renewal_interval);
+        if (row[2] != "1")
+            message += " (" + *row[2] + " leases are affected)";
+        message += "; shorten the TTL";
+        if (read_seconds(*row[1]) <= max_failover_grace)
+            message += ", or " + how_to_set_period(*row[1]);
+        is_renewed || has_synchronous ? hint(check, message) : warn(check, message);
+    }
+}
+
+std::string Examination::how_to_set_period(const std::string &seconds) const {
+    if (!failover_grace_)
+        return "upgrade lease on the server to 1.10 or later";
+    return client_.session().is_extension()
+               ? "set lease.failover_grace = '" + seconds + " s'"
+               : "CALL lease_internal.configure('failover_grace', '" + seconds + " s')";
 }
 
 // Reports what the hosted script cannot see, and returns true if it cannot detect a failover at

@@ -34,7 +34,8 @@ private:
     // check_replication.cpp
     void replication();
     void synchronous_standby(bool is_connected, bool sees_states);
-    void asynchronous_standby();
+    void asynchronous_standby(bool has_synchronous);
+    std::string how_to_set_period(const std::string &seconds) const;
     bool hides_timeline(bool has_standby, bool has_asynchronous);
 
     // check_privileges.cpp
