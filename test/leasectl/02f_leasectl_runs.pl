@@ -143,6 +143,19 @@ append_to_file("$dir/end", '');
 is($first->status . ' ' . history('broken'), '76 lost', 'a command that ends after the loss of its lease is no success');
 like(leasectl('doctor'), qr/^warning +runs +"broken": the last run was lost/m, 'doctor shows a lost last run');
 
+for my $options ('--once k', '--once-per 1year --zone UTC', '--once-per 1year --zone UTC --wait 1min')
+{
+	my @job = ("killed $options", split ' ', $options);
+	$first = holder(@job, qw(--ttl 1h), Lease::Ctl::until_file("$dir/end"));
+	$first->signal('KILL');
+	$first->status;
+	$next = $options =~ /--wait/ ? waiter(@job) : undef;
+	sql("SELECT lease_break('$job[0]')");
+	$next //= Lease::Ctl::start($node, 'run', @job, @tell);
+	is($next->status . $next->out, 75, "$options: a job whose last attempt was killed is skipped");
+	is(scalar(() = $next->err =~ /warning: .* its last attempt was interrupted/g), 1, "$options: with one warning");
+}
+
 sql(q{SELECT lease_try('fixed', 'other', '1 h')});
 $next = waiter('fixed', '--once-per', '1s');
 my $later = sql(q{SELECT lease_period('1 s') FROM pg_sleep(1)});

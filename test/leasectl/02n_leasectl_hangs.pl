@@ -134,7 +134,7 @@ for my $case (@too_short)
 	is_deeply(outcome($case), { status => $case->{status}, output => '', record => 'lost', unreleased => 1, met_fault => 1 }, "$title: the run is lost");
 	my $advice = qq{leasectl: the command was not started, but an attempt for the key "k" may be used up; to check, run: leasectl runs "$name"\n}
 	  . qq{leasectl: if no other attempt has run the job, start it again after: leasectl forget "$name" "k"\n};
-	like($case->{run}->err, qr/\Q$advice\E(?:.* has used up its attempts .*\n)?\z/, "$title: leasectl says how to rerun the job");
+	like($case->{run}->err, qr/\Q$advice\E(?:.* was interrupted; .*\n.* has used up its attempts .*\n)?\z/, "$title: leasectl says how to rerun the job");
 	Lease::Ctl::run($node, 'forget', $name, 'k');
 	is_deeply([ Lease::Ctl::run($node, 'run', $name, qw(--once k echo ran)) ], [ 0, "ran\n", '' ], "$title: the advice works");
 }

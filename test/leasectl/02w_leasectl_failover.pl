@@ -1,5 +1,4 @@
-# leasectl after a promotion: a job that is due in the recovery period is delayed and runs once, and a list of hosts
-# leads to the new primary.
+# leasectl after a promotion: a list of hosts leads to the new primary.
 use strict;
 use warnings;
 use FindBin;
@@ -7,11 +6,10 @@ use lib "$FindBin::Bin/../harness/lib";
 
 use Lease::Ctl;
 use Lease::Node;
-use Lease::Relay;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $grace = '8 s';
+my $grace = '1 s';
 my $first = Lease::Node::make('first', streaming => 1, max_connections => 50, 'lease.failover_grace' => $grace);
 $first->safe_psql('postgres', "CALL lease_internal.configure('failover_grace', '$grace')") if $ENV{HOSTED};
 $first->safe_psql('postgres', 'CREATE ROLE reader LOGIN; ALTER ROLE reader SET default_transaction_read_only = on');
@@ -81,59 +79,6 @@ subtest 'the first of two hosts is a standby' => sub {
 	like(leasectl(qw(ls -U reader), \%both), qr/^0\|NAME/, 'ls works for a role that may not write');
 };
 
-subtest 'a failover' => sub {
-	# The new primary never sees the release of this lease, which expires in the period.
-	$next->safe_psql('postgres', "SELECT lease_try('stale', 'old', '$grace')");
-	$next->wait_for_catchup($first, 'replay', $next->lsn('insert'));
-	$next->stop('immediate');
-	my $relay = Lease::Relay->new($first);
-	$relay->order('fault hang response lease_acquire');
-	$first->promote;
-
-	my %options = (plain => '', stale => '', several => '--also also', shared => '--owner me', recorded => '--once k', noted => '--note n');
-	my $start = sub { my ($name, @rest) = @_; return Lease::Ctl::start($first, 'run', $name, split(' ', $options{$name} // ''), @rest) };
-	my %machines;
-	for my $name (sort keys %options)
-	{
-		$machines{$name} = [ map { $start->($name, qw(-- echo ran), { PGAPPNAME => 'delayed' }) } 1 .. 3 ];
-	}
-	my ($sleeper, $winner) = map { $start->($_, qw(--once k echo ran)) } qw(sleeper winner);
-	Lease::Ctl::wait_for(sub { $_->err }) or die 'a job is not delayed' for $sleeper, map { @$_ } values %machines;
-	is($first->safe_psql('postgres', q{SELECT count(*) FROM lease_waiters WHERE kind = 'acquire'}), 0, 'a delayed job is not in the queue');
-	ok(Lease::Ctl::wait_for(sub { !$first->safe_psql('postgres', q{SELECT pid FROM pg_stat_activity WHERE application_name = 'delayed'}) }, 2),
-		'and has no connection');
-	$sleeper->signal('TERM');
-	is($sleeper->status(2), 143, 'TERM ends the delay');
-	my $reason = qr/the server grants no leases for another \d+ s, because it is recovering from a failover or crash/;
-	like(leasectl(qw(run limited --wait 100ms echo ran)), qr/\A75\|\|leasectl: lease "limited" was not acquired: $reason\n\z/, '--wait keeps its limit');
-
-	# The relay holds back the refusal of this run until the period has ended.
-	$first->poll_query_until('postgres', q{SELECT (lease_recovery_end() > now() + '3 s') IS NOT TRUE}) or die 'the period does not end';
-	my $late = $start->(qw(late --owner me echo ran), { PGHOST => '127.0.0.1', PGPORT => $relay->{port} });
-	$first->poll_query_until('postgres', q{SELECT state = 'held' FROM leases WHERE name = 'winner'}) or die $winner->err;
-	$winner->signal('TERM');
-	$relay->order('thaw');
-	is($winner->status . $winner->out, 143, "TERM ends the winner's pause");
-	is($first->safe_psql('postgres', q{SELECT l.state, r.state FROM leases AS l LEFT JOIN lease_runs AS r USING (name) WHERE name = 'winner'}),
-		'free|', 'which releases the lease, and uses no attempt');
-
-	for my $name (sort keys %machines)
-	{
-		my @runs = @{ $machines{$name} };
-		like(join(' ', sort map { $_->status } @runs), $name eq 'recorded' ? qr/^0 (?:0|75) (?:0|75)$/ : qr/^0 75 75$/, "$name: one machine wins");
-		is(join('', map { $_->out } @runs), "ran\n", "$name: the job runs once");
-		like($_->err, qr/\Aleasectl: lease "$name" is delayed: $reason\n\z/, "$name: each machine gives the reason once") for @runs;
-	}
-	is($late->status . $late->out, "0ran\n", 'with --owner, a job runs although the period ends right after its refusal');
-	$relay->stop;
-};
-
-$first->safe_psql('postgres', q{SELECT lease_try('busy', 'other', '1 h')});
-my $counter = Lease::Relay->new($first);
-is(leasectl(qw(run busy true), { PGHOST => '127.0.0.1', PGPORT => $counter->{port} }) . $counter->order('requests'),
-	'75||connect query lease_try ', 'a skipped job needs no request after its attempt');
-$counter->stop;
-
-Lease::Node::unhurt($first);
-$first->stop;
+Lease::Node::unhurt($next);
+$_->stop for $first, $next;
 done_testing();

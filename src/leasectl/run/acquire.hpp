@@ -4,6 +4,7 @@
 #pragma once
 
 #include "leasectl/run/attempt.hpp"
+#include "leasectl/run/delay.hpp"
 #include "leasectl/run/requests.hpp"
 
 namespace leasectl {
@@ -18,18 +19,20 @@ public:
     void release_leases(); // releases the leases if leasectl may hold them
 
     const Tenure &tenure() const { return tenure_; }
+    bool was_delayed() const { return delay_.has_begun(); }
 
 private:
     Response query(const Statement &statement, const char *prefix = "");
     void check_option(const char *option, const char *sql, const std::string &value);
     void wait_until_due();
+    void skip_if_used(bool was_used) const;
     KeyState check_key();
     std::optional<Response> acquire_leases();
-    bool continues_wait();
+    Usec time_to_wait() const;
     void handle_doubt(const Response &failure);
     void settle_shared_tenure();
     std::optional<Response> resume_tenure();
-    Response request_grant();
+    Response request_grant(Usec left);
     Response request_note();
     void handle_refusal(const Response &refusal);
     bool start_run();
@@ -44,12 +47,11 @@ private:
     Session &session_;
     Attempt &attempt_;
     Requests requests_;
+    Delay delay_;
     Tenure tenure_;
     Value doubt_;                   // the error of a lost attempt that may cause the next refusal
     bool may_be_held_ = false;      // also true while an attempt is in doubt
     bool may_have_started_ = false; // the server has recorded a start, or its response was lost
-    bool was_refused_ = false;      // a call of a procedure has been refused
-    bool was_delayed_ = false;      // the run has slept through a recovery period
     Usec start_by_ = never;         // when the window of --within closes
 };
 

@@ -45,7 +45,7 @@ public:
     bool back_off(const Response &response);
 
     void pause_until(Usec end);
-    void disconnect_until(Usec end); // pauses without a connection, and opens a new one
+    void disconnect_until(Usec end); // pauses without a connection
 
     bool is_signaled(); // also reads the signals that have just arrived
     bool has_given_up() const { return boot_now() >= give_up_at_; } // the cancel timeout has passed

@@ -19,10 +19,12 @@ void log_grant(const Tenure &tenure, const Attempt &attempt) {
 }
 
 // Returns the functions and views that the run uses, also through other functions.
-std::string objects_for(const RunOptions &options) {
+std::string objects_for(const RunOptions &options, bool was_delayed) {
     std::string objects = "lease_renew,lease_release,lease_try,lease_recovery_end";
     objects += options.names.size() > 1 ? ",lease_try_all,lease_acquire_all"
                                         : ",lease_token,lease_acquire";
+    if (was_delayed)
+        objects += "," + objects_of_leases;
     if (options.note)
         objects += ",lease_set_note";
     if (options.once)
@@ -53,7 +55,7 @@ int run_command(const CommandLine &line) {
         if (*failure.what() != '\0')
             say(failure.what());
         if (failure.status == exit_no_permission)
-            suggest_grants(session, objects_for(options));
+            suggest_grants(session, objects_for(options, acquisition.was_delayed()));
         attempt.abandon(acquisition.tenure(), "the command was not started");
         acquisition.release_leases();
         return failure.status == exit_not_acquired ? options.conflict_status : failure.status;

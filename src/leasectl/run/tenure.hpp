@@ -18,6 +18,7 @@ struct Tenure {
     Usec ttl = 0;
     Usec grace = 0; // time between TERM and KILL
     Usec counted_from = 0;
+    Usec delay = 0; // how long a recovery period has put off the grant
 
     Usec deadline() const { return counted_from + ttl; }
 
@@ -27,6 +28,11 @@ struct Tenure {
     }
 
     Usec renew_at() const { return counted_from + renewal_interval(ttl); }
+
+    // --keep counts from when the job was due, or it would swallow the next run.
+    Usec shorten_keep(Usec keep) const {
+        return std::max(keep - delay, std::min(keep, min_delayed_keep));
+    }
 
     bool is_multi() const { return names.size() > 1; } // holds several leases (--also)
 

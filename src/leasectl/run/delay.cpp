@@ -1,0 +1,118 @@
+#include "leasectl/run/delay.hpp"
+
+#include "leasectl/db/arguments.hpp"
+#include "leasectl/text/duration.hpp"
+#include "leasectl/text/log.hpp"
+
+#include <utility>
+
+namespace leasectl {
+
+namespace {
+
+// In both queries, $1 is the name and $2 is when the run was due. Without the comment, Pgpool could
+// send them to a standby.
+
+// Returns true if another key is running. If none is, returns false only for an acquisition that is
+// older than this run, such as a pause or a --keep, which would have caused a skip in any case.
+constexpr const char *turn_query = R"(/*NO LOAD BALANCE*/
+    SELECT COALESCE(
+        (SELECT pg_catalog.bool_and(r.key OPERATOR(pg_catalog.<>) $3) FROM @.lease_runs AS r
+          WHERE r.name OPERATOR(pg_catalog.=) $1 AND r.succeeded IS NULL
+            AND r.state OPERATOR(pg_catalog.=) 'running'),
+        NOT EXISTS (SELECT FROM @.leases AS l
+                     WHERE l.name OPERATOR(pg_catalog.=) ANY ($4::pg_catalog.text[])
+                       AND l.state OPERATOR(pg_catalog.=) ANY ('{held,cooling}')
+                       AND EXTRACT(epoch FROM l.acquired_at) OPERATOR(pg_catalog.<) $2::pg_catalog.numeric)))";
+
+// A release leaves its time in `expiry`, or else the end of its --keep. Every machine acquires the
+// first lease of the job, so the others do not matter, and other jobs may have used them.
+constexpr const char *usage_query = R"(/*NO LOAD BALANCE*/
+    SELECT EXTRACT(epoch FROM CASE WHEN is_unreleased THEN acquired_at ELSE expiry END)
+               OPERATOR(pg_catalog.>) $2::pg_catalog.numeric,
+           is_unreleased, grants, takeovers, last_owner
+      FROM @.leases, LATERAL (SELECT state OPERATOR(pg_catalog.=) ANY ('{held,expired}')) AS s (is_unreleased)
+     WHERE name OPERATOR(pg_catalog.=) $1)";
+
+enum : std::size_t { is_used, is_unreleased, grants, takeovers, last_owner };
+
+// Counts acquisitions and releases. Every tenure ends in a release, unless it is taken over.
+long long count_events(const Row &usage) {
+    const long long acquisitions = std::stoll(usage[grants].value_or("0"));
+    const long long releases = acquisitions - std::stoll(usage[takeovers].value_or("0")) -
+                               (usage[is_unreleased] == "t" ? 1 : 0);
+    return acquisitions + releases;
+}
+
+// Returns true if the last tenure to end was this run's own. It has then expired before the command
+// could start, for example because an outage followed the grant.
+bool follows_own_tenure(const Row &usage, const RunOptions &options) {
+    return !options.owner_is_shared && usage[last_owner] == options.owner;
+}
+
+} // namespace
+
+std::optional<Usec> read_recovery_end(const Response &response) {
+    const Row &row = response.rows[0];
+    return row.size() > 1 && row[1] ? std::optional(boot_now() + read_seconds(*row[1]))
+                                    : std::nullopt;
+}
+
+std::string describe_recovery(Usec end) {
+    const Usec seconds = std::max<Usec>((end - boot_now() + second - 1) / second, 1);
+    return "the server grants no leases for another " + std::to_string(seconds) +
+           " s, because it is recovering from a failover or crash";
+}
+
+Delay::Delay(const RunOptions &options, const Session &session, Requests &requests, Query query)
+    : options_(options), session_(session), requests_(requests), query_(std::move(query)) {}
+
+void Delay::sleep(Usec recovery_end, Usec start_by) {
+    if (!has_begun()) {
+        say("lease " + quoted(options_.name) + " is delayed: " + describe_recovery(recovery_end));
+        // The server read its clock before the refusal, so a freeze of this machine cannot shift
+        // it.
+        due_at_server_ = session_.opened_at();
+    }
+    requests_.disconnect_until(
+        std::min({recovery_end, start_by, boot_now() + delay_check_interval}));
+    expect_attempt(recovery_end);
+}
+
+bool Delay::await_turn(const std::string &key) {
+    if (!has_begun() ||
+        !query_({turn_query, {options_.name, due_at_server_, key, array_literal(options_.names)}})
+             .is_true())
+        return false;
+    requests_.pause_until(boot_now() + turn_poll_interval);
+    expect_attempt(boot_now());
+    return true;
+}
+
+// The next attempt does not wait for the lease, but it does wait out an outage.
+void Delay::expect_attempt(Usec recovery_end) {
+    const Usec now = boot_now();
+    requests_.set_wait_end(now);
+    requests_.extend_retries(std::max(recovery_end, now) + delay_outage_timeout);
+}
+
+bool Delay::was_used_before_attempt() {
+    const std::optional<Row> usage = read_usage();
+    events_ = usage ? count_events(*usage) : 0;
+    return usage && (*usage)[is_used] == "t" && !follows_own_tenure(*usage, options_);
+}
+
+bool Delay::was_used_before_grant() {
+    const std::optional<Row> usage = read_usage();
+    return usage && count_events(*usage) > events_ + (follows_own_tenure(*usage, options_) ? 2 : 1);
+}
+
+// Returns nothing if the run needs no such check, or if the lease has never been acquired.
+std::optional<Row> Delay::read_usage() {
+    if (!has_begun() || options_.once)
+        return std::nullopt;
+    const Response response = query_({usage_query, {options_.name, due_at_server_}});
+    return response.rows.empty() ? std::nullopt : std::optional(response.rows[0]);
+}
+
+} // namespace leasectl
