@@ -29,6 +29,7 @@ private:
     KeyState check_key();
     std::optional<Response> acquire_leases();
     Usec time_to_wait() const;
+    void end_note_transaction();
     void handle_doubt(const Response &failure);
     void settle_shared_tenure();
     std::optional<Response> resume_tenure();
