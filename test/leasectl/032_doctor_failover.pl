@@ -28,8 +28,7 @@ sub apply
 sub neglect
 {
 	my ($form) = @_;
-	my $table = $form eq 'hosted' ? 'lease_internal.lease_row' : 'dist_lock';
-	return $node->safe_psql($form, qq{UPDATE $table SET renewed_at = renewed_at - interval '20 s', expiry = expiry - interval '20 s' WHERE owner = 'me'});
+	return $node->safe_psql($form, q{UPDATE dist_lock SET renewed_at = renewed_at - interval '20 s', expiry = expiry - interval '20 s' WHERE owner = 'me'});
 }
 
 $node->safe_psql($_, q{SELECT lease_try('long', 'me', '10 min'), lease_try('longer', 'me', '1 h')}) for qw(extension hosted);

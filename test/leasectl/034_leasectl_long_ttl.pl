@@ -39,10 +39,9 @@ sub processor_seconds { my ($name) = @_; return sum((split ' ', Lease::Ctl::stat
 sub renewals_sent { my ($name) = @_; return scalar(() = $relays{$name}->order('requests') =~ /lease_renew/g) }
 
 # Each of these commits takes 7 s, on any connection.
-my $table = $ENV{HOSTED} ? 'lease_internal.lease_row' : 'dist_lock';
-$look->must(qq{
+$look->must(q{
 	CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(7); RETURN NEW; END';
-	CREATE TRIGGER delay BEFORE UPDATE ON $table FOR EACH ROW WHEN (NEW.name = 'commits' AND NEW.owner IS NOT NULL) EXECUTE FUNCTION delay()});
+	CREATE TRIGGER delay BEFORE UPDATE ON dist_lock FOR EACH ROW WHEN (NEW.name = 'commits' AND NEW.owner IS NOT NULL) EXECUTE FUNCTION delay()});
 start('commits', $node);
 start('slow', $node, qw(--once k));
 start('alone', $node);

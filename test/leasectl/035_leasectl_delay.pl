@@ -96,7 +96,6 @@ for my $form (@forms)
 	delay($_, $form, "keep$_ --keep $_") for qw(2s 10s 1h);
 	$due{$form} = $look{$form}->must('SELECT now()');
 	delay('away', $form, $_, relay => $away) for 'away', 'away_once --once k';
-	delay('gone', $form, 'gone', relay => $gone) if $ENV{LONG};
 	delay('paused', $form, "paused $_") for '', '--once k';
 	delay('paused', $form, 'pausing --once k --also paused');
 	delay('released', $form, 'released');
@@ -122,8 +121,13 @@ $look{hosted}->must(sprintf q{CALL lease_internal.configure('failover_grace', '%
 $node->append_conf('postgresql.conf', sprintf q{lease.failover_grace = '%d s'}, $look{extension}->must($shorter));
 $node->reload;
 $away->order('reject 20');
-$gone->order('cut');
 $runs{$_}{outlasting} = [ start($_, 'paused --wait 16s') ] for @forms;
+if ($ENV{LONG})
+{
+	eventually($look{extension}, q{SELECT lease_recovery_end() < now() + '1 min'}) or die 'the server does not reload';
+	delay('gone', $_, 'gone', relay => $gone) for @forms;
+	$gone->order('cut');
+}
 
 # The relay holds back the refusal of these waits until the period has ended.
 eventually($look{$_}, q{SELECT (lease_recovery_end() > now() + '3 s') IS NOT TRUE}) or die 'the period is not shortened' for @forms;
