@@ -16,6 +16,14 @@ my $standby = Lease::Node::standby_of($primary, 'standby');
 my $host = $primary->host;
 my @pgpools;
 
+# Pgpool starts its own session, so it would outlive a test that dies.
+END
+{
+	local $? = $?;
+	$_->signal('INT') for grep { !$_->ends(0) } @pgpools;
+	$_->status for @pgpools;
+}
+
 # Returns its port.
 sub start_pgpool
 {
@@ -55,8 +63,6 @@ ok(Lease::Ctl::wait_for(sub { $job->err =~ /renewed again/ }), 'a holder moves t
 like(join('|', Lease::Ctl::run($primary, qw(break job), \%both)), qr/^0\|/, 'the other commands connect too');
 is($job->status, 76, 'and reach the primary');
 
-$pgpools[1]->signal('INT');
-$_->status for @pgpools;
 Lease::Node::unhurt($primary);
 $_->stop for $standby, $primary;
 done_testing();
