@@ -1,6 +1,30 @@
 -- Updates lease from 1.10 to 1.11.
 \echo Use "ALTER EXTENSION lease UPDATE TO '1.11'" to load this file. \quit
 
+DO LANGUAGE plpgsql $$ BEGIN
+CREATE FUNCTION lease_poll(name text, owner text, ttl interval, INOUT token bigint DEFAULT NULL, OUT "position" integer)
+AS 'MODULE_PATHNAME', 'lease_poll'
+LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
+EXCEPTION WHEN undefined_function THEN
+    RAISE undefined_function USING MESSAGE := 'this session has loaded an older library of extension "lease"',
+        HINT := 'Run the command in a new session. If the server preloads the library, restart the server first.';
+END $$;
+COMMENT ON FUNCTION lease_poll(text, text, interval, bigint) IS
+'Acquires the lease "name" if it is the turn of "owner", and returns the token. Otherwise keeps the place of "owner" in the queue for three seconds, and returns its position. Never waits. To give up the place, call lease_release(). Input values of "token" are as for lease_acquire().';
+
+CREATE FUNCTION lease_poll_all(names text[], owner text, ttl interval, OUT tokens bigint[], OUT "position" integer)
+AS 'MODULE_PATHNAME', 'lease_poll_all'
+LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
+COMMENT ON FUNCTION lease_poll_all(text[], text, interval) IS
+'Like lease_poll(), but acquires all of these leases or none. The place is at the lease that is in the way.';
+
+CREATE FUNCTION dist_lock_places(OUT name text, OUT pid integer, OUT kind text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'lease_activity'
+LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
+COMMENT ON FUNCTION dist_lock_places() IS
+'Internal. Lists the waiters that poll, without reading "dist_lock".';
+
 -- This function now warns about a key whose last attempt was interrupted.
 CREATE OR REPLACE FUNCTION dist_lock_check_run(
     name text, every interval, zone text, start interval, attempts integer, INOUT key text,
@@ -59,4 +83,112 @@ BEGIN
     IF warning IS NOT NULL THEN
         RAISE WARNING USING MESSAGE = warning;
     END IF;
+END $$;
+
+-- This view now counts the waiters that poll.
+CREATE OR REPLACE VIEW leases AS
+SELECT d.name,
+       CASE WHEN r.may_see THEN d.owner END AS owner,
+       r.state,
+       d.token,
+       d.granted_to AS role,
+       d.acquired_at,
+       d.renewed_at,
+       d.expiry,
+       CASE WHEN d.expiry OPERATOR(pg_catalog.=) 'infinity'::pg_catalog.timestamptz THEN NULL
+            WHEN d.expiry OPERATOR(pg_catalog.>) c.now THEN d.expiry OPERATOR(pg_catalog.-) c.now
+            ELSE '0'::pg_catalog.interval
+       END AS remaining,
+       d.session_pid,
+       CASE WHEN q.lengths IS NULL THEN 0
+            ELSE COALESCE((q.lengths OPERATOR(pg_catalog.->) pg_catalog.left(pg_catalog.encode(pg_catalog.sha256(
+                     pg_catalog.convert_to(d.name, pg_catalog.getdatabaseencoding())), 'hex'), 16))::pg_catalog.int8, 0)
+       END OPERATOR(pg_catalog.+) COALESCE(p.places, 0) AS waiters,
+       d.grants,
+       d.takeovers,
+       d.min_margin,
+       CASE WHEN r.may_see THEN
+           CASE WHEN r.state OPERATOR(pg_catalog.=) 'expired' THEN d.owner ELSE d.last_owner END
+       END AS last_owner,
+       CASE WHEN r.state OPERATOR(pg_catalog.=) 'expired' THEN 'expired' ELSE d.last_end END AS last_end,
+       CASE WHEN r.state OPERATOR(pg_catalog.=) 'held' THEN n.note END AS note
+FROM ONLY dist_lock AS d
+     CROSS JOIN (SELECT pg_catalog.clock_timestamp() AS now OFFSET 0) AS c
+     CROSS JOIN LATERAL (
+         SELECT CASE WHEN d.expiry OPERATOR(pg_catalog.>) c.now
+                     THEN CASE WHEN d.owner IS NOT NULL THEN 'held' ELSE 'cooling' END
+                     WHEN d.owner IS NOT NULL AND d.expiry IS NOT NULL THEN 'expired'
+                     ELSE 'free'
+                END AS state,
+                pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')
+                OR EXISTS (SELECT FROM pg_catalog.pg_roles AS o
+                           WHERE o.rolname OPERATOR(pg_catalog.=) d.granted_to::pg_catalog.name
+                             AND pg_catalog.pg_has_role(o.oid, 'USAGE')) AS may_see
+     ) AS r
+     LEFT JOIN (SELECT pg_catalog.jsonb_object_agg(pg_catalog.encode(w.digest, 'hex'), w.waiters) AS lengths
+                FROM (SELECT pg_catalog.oidsend(l.classid) OPERATOR(pg_catalog.||) pg_catalog.oidsend(l.objid) AS digest,
+                             pg_catalog.count(*) AS waiters
+                      FROM pg_catalog.pg_locks AS l
+                           JOIN pg_catalog.pg_database AS b ON b.oid OPERATOR(pg_catalog.=) l.database
+                      WHERE l.locktype OPERATOR(pg_catalog.=) 'advisory' AND l.objsubid OPERATOR(pg_catalog.=) 27650
+                        AND b.datname OPERATOR(pg_catalog.=) pg_catalog.current_database()
+                        AND NOT EXISTS (SELECT FROM lease_activity() LIMIT 0) -- only checks the right to see waiters
+                      GROUP BY digest) AS w) AS q
+            ON true
+     LEFT JOIN (SELECT a.name, pg_catalog.count(*) AS places FROM dist_lock_places() AS a
+                WHERE a.pid IS NULL AND a.kind OPERATOR(pg_catalog.=) 'acquire' GROUP BY a.name) AS p
+            ON p.name OPERATOR(pg_catalog.=) d.name
+     LEFT JOIN dist_lock_note AS n
+            ON n.name OPERATOR(pg_catalog.=) d.name AND n.token OPERATOR(pg_catalog.=) d.token;
+COMMENT ON COLUMN leases.waiters IS 'How many waiters are queued for the lease.';
+COMMENT ON VIEW lease_waiters IS 'Waiters for a lease, and sessions that use one in an open transaction.';
+COMMENT ON COLUMN lease_waiters.pid IS 'Process ID of the session; NULL for a prepared transaction, or a waiter that polls.';
+
+-- Rights. This part comes last.
+SET LOCAL search_path = pg_catalog, pg_temp;
+
+-- An update opens nothing that an administrator has closed. So each new routine gets the rights of an old one, its model.
+DO LANGUAGE plpgsql $$
+DECLARE
+    heir record;
+    command text;
+BEGIN
+    FOR heir IN
+        WITH member AS (
+            SELECT p.oid::regprocedure, p.proname, p.proowner, COALESCE(p.proacl, acldefault('f', p.proowner)) AS acl
+              FROM pg_extension AS e JOIN pg_depend AS d ON (d.refclassid, d.refobjid, d.deptype) = (e.tableoid, e.oid, 'e')
+                   JOIN pg_proc AS p ON (p.tableoid, p.oid) = (d.classid, d.objid)
+             WHERE e.extname = 'lease')
+        SELECT n.*, m.oid AS model, m.acl AS model_acl
+          FROM (VALUES ('dist_lock_places', 'lease_activity'),
+                       ('lease_poll',       'lease_acquire'),
+                       ('lease_poll_all',   'lease_acquire_all')) AS v (name, model)
+               JOIN member AS n ON n.proname = v.name JOIN member AS m ON m.proname = v.model
+    LOOP
+        FOR command IN
+            SELECT format('REVOKE ALL ON ROUTINE %s FROM %s', heir.oid, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+              FROM aclexplode(heir.acl)
+             WHERE grantee <> heir.proowner AND grantee NOT IN (SELECT grantee FROM aclexplode(heir.model_acl))
+            UNION ALL
+            SELECT format('GRANT EXECUTE ON ROUTINE %s TO %s %s', heir.oid, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
+                          CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END)
+              FROM aclexplode(heir.model_acl)
+             WHERE grantee <> heir.proowner AND (is_grantable OR grantee NOT IN (SELECT grantee FROM aclexplode(heir.acl)))
+        LOOP
+            EXECUTE command;
+        END LOOP;
+
+        -- These commands have recorded the administrator's rights as initial privileges. pg_dump would omit them, and
+        -- pg_upgrade would fail after DROP ROLE. So the routine also takes those that a script has given to its model.
+        -- No SQL command sets them alone. Since PostgreSQL 17, pg_shdepend lists their roles.
+        DELETE FROM pg_init_privs WHERE (classoid, objoid) = ('pg_proc'::regclass, heir.oid);
+        INSERT INTO pg_init_privs
+        SELECT heir.oid, 'pg_proc'::regclass, 0, 'e', array_agg(item) FROM pg_init_privs, unnest(initprivs) AS item
+         WHERE (classoid, objoid) = ('pg_proc'::regclass, heir.model)
+           AND EXISTS (SELECT FROM aclexplode(ARRAY[item]) WHERE grantee IN (0, grantor))
+        HAVING count(*) > 0;
+        DELETE FROM pg_shdepend AS s USING pg_database AS b
+         WHERE (s.dbid, s.classid, s.objid, s.deptype) = (b.oid, 'pg_proc'::regclass, heir.oid, 'i')
+           AND b.datname = current_database() AND s.refobjid <> heir.proowner;
+    END LOOP;
 END $$;

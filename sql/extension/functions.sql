@@ -69,6 +69,18 @@ LANGUAGE C;
 COMMENT ON PROCEDURE lease_acquire_all(text[], text, interval, interval, bigint[]) IS
 'Waits up to "wait" (NULL: forever) until all of these leases are available at the same time, and acquires them for "owner". Acquires none of them until then. Returns their tokens in the order of the names, or NULL on timeout.';
 
+CREATE FUNCTION lease_poll(name text, owner text, ttl interval, INOUT token bigint DEFAULT NULL, OUT "position" integer)
+AS 'MODULE_PATHNAME', 'lease_poll'
+LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
+COMMENT ON FUNCTION lease_poll(text, text, interval, bigint) IS
+'Acquires the lease "name" if it is the turn of "owner", and returns the token. Otherwise keeps the place of "owner" in the queue for three seconds, and returns its position. Never waits. To give up the place, call lease_release(). Input values of "token" are as for lease_acquire().';
+
+CREATE FUNCTION lease_poll_all(names text[], owner text, ttl interval, OUT tokens bigint[], OUT "position" integer)
+AS 'MODULE_PATHNAME', 'lease_poll_all'
+LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
+COMMENT ON FUNCTION lease_poll_all(text[], text, interval) IS
+'Like lease_poll(), but acquires all of these leases or none. The place is at the lease that is in the way.';
+
 CREATE PROCEDURE lease_watch(name text, known bigint, wait interval DEFAULT NULL, INOUT token bigint DEFAULT NULL)
 AS 'MODULE_PATHNAME', 'lease_watch'
 LANGUAGE C;

@@ -8,6 +8,14 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_activity() IS
 'Lists the sessions that wait for, watch or fence a lease. The views "leases" and "lease_waiters" call this function, so query those instead.';
 
+-- An older lease.so returns all activity here, so callers filter the result.
+CREATE FUNCTION dist_lock_places(OUT name text, OUT pid integer, OUT kind text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'lease_activity'
+LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
+COMMENT ON FUNCTION dist_lock_places() IS
+'Internal. Lists the waiters that poll, without reading "dist_lock".';
+
 CREATE VIEW lease_waiters AS
 SELECT a.name,
        a.pid,
@@ -18,15 +26,15 @@ SELECT a.name,
        COALESCE(a.waits_since, s.xact_start) AS since
 FROM lease_activity() AS a
      LEFT JOIN pg_catalog.pg_stat_activity AS s ON s.pid OPERATOR(pg_catalog.=) a.pid;
-COMMENT ON VIEW lease_waiters IS 'Sessions that wait for a lease, or use one in an open transaction.';
+COMMENT ON VIEW lease_waiters IS 'Waiters for a lease, and sessions that use one in an open transaction.';
 COMMENT ON COLUMN lease_waiters.name IS 'Name of the lease; NULL if it has no row yet.';
-COMMENT ON COLUMN lease_waiters.pid IS 'Process ID of the session; NULL for a prepared transaction.';
+COMMENT ON COLUMN lease_waiters.pid IS 'Process ID of the session; NULL for a prepared transaction, or a waiter that polls.';
 COMMENT ON COLUMN lease_waiters.kind IS
 'What the session is doing. acquire: waiting in the queue. watch: waiting for a change. fence: has called lease_fence(), or is waiting in that call. busy: has an uncommitted acquisition, renewal, release or break.';
 COMMENT ON COLUMN lease_waiters.position IS 'Position in the queue, starting at 1; NULL unless kind is acquire.';
 COMMENT ON COLUMN lease_waiters.since IS 'Start of the wait or, if the session does not wait, of its transaction. Only the session''s role and pg_read_all_stats see the start of a transaction.';
 
--- The view counts the waiters in pg_locks, because lease_waiters reads the whole table.
+-- The view counts the blocking waiters in pg_locks, because lease_waiters reads the whole table.
 -- 27650 is lock_kind_queue in src/locks/gate.cpp.
 CREATE VIEW leases AS
 SELECT d.name,
@@ -45,7 +53,7 @@ SELECT d.name,
        CASE WHEN q.lengths IS NULL THEN 0
             ELSE COALESCE((q.lengths OPERATOR(pg_catalog.->) pg_catalog.left(pg_catalog.encode(pg_catalog.sha256(
                      pg_catalog.convert_to(d.name, pg_catalog.getdatabaseencoding())), 'hex'), 16))::pg_catalog.int8, 0)
-       END AS waiters,
+       END OPERATOR(pg_catalog.+) COALESCE(p.places, 0) AS waiters,
        d.grants,
        d.takeovers,
        d.min_margin,
@@ -77,6 +85,9 @@ FROM ONLY dist_lock AS d
                         AND NOT EXISTS (SELECT FROM lease_activity() LIMIT 0) -- only checks the right to see waiters
                       GROUP BY digest) AS w) AS q
             ON true
+     LEFT JOIN (SELECT a.name, pg_catalog.count(*) AS places FROM dist_lock_places() AS a
+                WHERE a.pid IS NULL AND a.kind OPERATOR(pg_catalog.=) 'acquire' GROUP BY a.name) AS p
+            ON p.name OPERATOR(pg_catalog.=) d.name
      LEFT JOIN dist_lock_note AS n
             ON n.name OPERATOR(pg_catalog.=) d.name AND n.token OPERATOR(pg_catalog.=) d.token;
 COMMENT ON VIEW leases IS 'The leases, as they are at this moment.';
@@ -93,7 +104,7 @@ COMMENT ON COLUMN leases.expiry IS
 'When the lease expires or expired. After a release with "keep", when it becomes available again.';
 COMMENT ON COLUMN leases.remaining IS 'Time until the expiry, or 0 after the expiry. NULL if the expiry was manually set to infinity.';
 COMMENT ON COLUMN leases.session_pid IS 'Process ID of the session that the lease is attached to, if any.';
-COMMENT ON COLUMN leases.waiters IS 'How many sessions are queued for the lease.';
+COMMENT ON COLUMN leases.waiters IS 'How many waiters are queued for the lease.';
 COMMENT ON COLUMN leases.grants IS 'How many times the lease was acquired.';
 COMMENT ON COLUMN leases.takeovers IS
 'How many times the lease was acquired after its previous holder had let it expire.';

@@ -11,7 +11,7 @@ BEGIN
         RETURN;
     END IF;
     RETURN QUERY
-        SELECT p.name, p.pid, 'acquire', p.since FROM confirmed_place AS p
+        SELECT p.name, NULLIF(p.pid, 0), 'acquire', p.since FROM confirmed_place AS p
          WHERE p.pid IN (SELECT unnest(living_processes()));
     RETURN QUERY
         SELECT NULL, l.pid, CASE WHEN bool_and(l.is_fence) THEN 'fence' ELSE 'busy' END, NULL::timestamptz
@@ -22,6 +22,14 @@ BEGIN
                  WHERE d.datname = current_database() AND r.relation = 'lease_internal.lease_row'::regclass
                    AND r.mode IN ('RowShareLock', 'RowExclusiveLock')) AS l
          GROUP BY l.virtualtransaction, l.pid;
+END $$;
+
+-- Only the extension's view `leases` needs this function. It exists here so that a move keeps its privileges.
+CREATE OR REPLACE FUNCTION dist_lock_places(OUT name text, OUT pid integer, OUT kind text) RETURNS SETOF record
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
+BEGIN
+    PERFORM require_execute('function', 'lease_activity');
+    RETURN QUERY SELECT p.name, NULL::integer, 'acquire' FROM confirmed_place AS p WHERE p.pid = 0;
 END $$;
 
 CREATE OR REPLACE VIEW lease_waiters AS

@@ -4,7 +4,7 @@
 #ifndef LEASE_ENTRY_ARGUMENTS_HPP
 #define LEASE_ENTRY_ARGUMENTS_HPP
 
-#include "core/tenure.hpp"
+#include "lease/claim.hpp"
 #include "lease/names.hpp"
 
 namespace lease {
@@ -30,6 +30,12 @@ Usec wait_argument(FunctionCallInfo fcinfo, int argno, const char *what);
 
 // Returns nullopt for NULL.
 std::optional<std::int64_t> token_argument(FunctionCallInfo fcinfo, int argno);
+
+// Passing new_tenure_token in the INOUT parameter `token` asks for a new tenure instead of a
+// renewal. Other values are ignored, because drivers send them as placeholders.
+inline bool wants_new_tenure(FunctionCallInfo fcinfo, int argno) {
+    return token_argument(fcinfo, argno) == new_tenure_token;
+}
 
 // Errors: 22004 for NULL.
 std::int64_t required_token_argument(FunctionCallInfo fcinfo, int argno);

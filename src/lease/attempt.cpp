@@ -1,8 +1,8 @@
 #include "lease/attempt.hpp"
 
 #include "lease/candidate.hpp"
+#include "lease/place.hpp"
 #include "locks/gate.hpp"
-#include "locks/wake.hpp"
 
 namespace lease {
 
@@ -18,7 +18,7 @@ Attempt dry_run_change(LeaseTuple &lease, ChangeKind change_kind, Outcome if_loc
 
 // Makes the checks of steps 2, 3 and 5 of grant_once(): the queue, the gate and the row lock. Here
 // the queue comes last, so that `queued` means that nothing else is in the way.
-Attempt dry_run_new_tenure(LeaseTuple &lease, QueuePosition position) {
+Attempt dry_run_new_tenure(LeaseTuple &lease, const Request &request, QueuePosition position) {
     const LOCKTAG gate = gate_tag(lease.name);
     if (has_conflicting_holder(gate, gate_exclusive))
         return classify_gate_conflict(lease);
@@ -26,8 +26,9 @@ Attempt dry_run_new_tenure(LeaseTuple &lease, QueuePosition position) {
         lease.row_or_null() != nullptr
             ? dry_run_change(lease, ChangeKind::grant, Outcome::row_locked)
             : Attempt{is_being_inserted(lease) ? Outcome::unavailable : Outcome::granted};
-    if (attempt.outcome == Outcome::granted && position == QueuePosition::none && has_waiters(gate))
-        return {Outcome::queued};
+    if (attempt.outcome == Outcome::granted)
+        if (const std::optional<Usec> until = yield_to_waiters(gate, request.claim.owner, position))
+            return {Outcome::queued, 0, *until};
     return attempt;
 }
 
@@ -40,7 +41,7 @@ Attempt dry_run_once(LeaseTuple &lease, const Request &request, QueuePosition po
     case Availability::available:
         break;
     }
-    return dry_run_new_tenure(lease, position);
+    return dry_run_new_tenure(lease, request, position);
 }
 
 } // namespace

@@ -12,7 +12,7 @@ enum class Outcome : std::uint8_t {
     granted,         // or renewed, if the owner already held the lease
     insert_deferred, // we hold the gate, and the caller must insert Request::deferred_insert
     unavailable,     // wait until `until` or, if that is 0, for a wake-up
-    queued,          // available, but other backends are waiting for it (dry runs only)
+    queued,          // available, but others are waiting for it (dry runs only)
     gate_locked,     // available, but other transactions hold its gate
     row_locked,      // available, but `lockers` have locked its row
     own_row_locked,  // the owner holds the lease until `until`, but `lockers` have locked its row
@@ -26,7 +26,7 @@ struct Attempt {
     Lockers lockers = {};
 };
 
-// Whether the caller is outside the lease's queue, and must yield to waiters, or at its head.
+// Whether the calling backend is outside the lease's queue, or at its head.
 enum class QueuePosition : std::uint8_t { none, head };
 
 // What an unlocked read of the row means for a request.

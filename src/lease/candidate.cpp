@@ -2,7 +2,6 @@
 
 #include "locks/gate.hpp"
 #include "locks/shared_memory.hpp"
-#include "locks/subtransaction.hpp"
 #include "locks/wake.hpp"
 #include "session/role.hpp"
 
@@ -52,27 +51,11 @@ void attach_slots() {
                                              initialize_slots);
 }
 
-// Waiting works without shared memory, so swallow any error except a query cancel. Only the
-// session's first one is logged.
-bool log_and_ignore(const ErrorData &error) {
-    static bool has_logged = false;
-    if (error.sqlerrcode == ERRCODE_QUERY_CANCELED)
-        return false;
-    if (!has_logged)
-        ereport(LOG_SERVER_ONLY,
-                (errmsg("session cannot accept the hand-over of a lease: %s", error.message),
-                 errdetail("The session keeps waiting, and can acquire the lease once it is "
-                           "released or expires.")));
-    has_logged = true;
-    return true;
-}
-
 bool try_attach_slots() {
-    const auto attach = [] {
-        attach_slots();
-        return true;
-    };
-    return slots != nullptr || in_subtransaction(attach, log_and_ignore);
+    return slots != nullptr ||
+           try_shared_memory(attach_slots, "session cannot accept the hand-over of a lease",
+                             "The session keeps waiting, and can acquire the lease once it is "
+                             "released or expires.");
 }
 
 // `callback` runs under the slot's spinlock, so it must only copy and compare.
@@ -129,15 +112,13 @@ bool withdraw_candidacy() {
 }
 
 bool was_chosen_for(const Request &request, std::int64_t token) {
-    return request.is_candidate && token != 0 &&
-           with_entry(MyProc, [token](const Entry &entry) { return entry.token == token; });
+    if (token == 0 || !request.is_candidate)
+        return token != 0 && token == request.offer;
+    return with_entry(MyProc, [token](const Entry &entry) { return entry.token == token; });
 }
 
 std::optional<Candidate> first_candidate(const LOCKTAG &gate) {
-    const LOCKTAG queue = queue_tag(gate);
-    int count = 0;
-    const VirtualTransactionId *first = GetLockConflicts(&queue, ExclusiveLock, &count);
-    return count > 0 ? candidate_of(server::process_of(*first), gate, true) : std::nullopt;
+    return candidate_of(head_of_queue(gate), gate, true);
 }
 
 std::optional<Candidate> find_candidate(const LOCKTAG &gate, std::string_view owner,

@@ -13,7 +13,8 @@
 namespace lease {
 
 // With `keep`, the lease is cooling until that long after its acquisition. Returns false, with a
-// WARNING, if the claim is rejected. Errors: 22008 if the end of `keep` is out of range.
+// WARNING, if the claim is rejected. A waiter gives up its place with this call too, and gets no
+// WARNING (see give_up.hpp). Errors: 22008 if the end of `keep` is out of range.
 bool release_lease(Table &table, std::string_view name, const Claim &claim,
                    std::optional<Usec> keep);
 

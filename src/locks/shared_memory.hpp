@@ -12,6 +12,15 @@ namespace lease {
 // such as out of memory.
 void *attach_shared_memory(const char *name, Size size, void (*initialize)(void *));
 
+// Returns where the segment's handle is stored, which is DSM_HANDLE_INVALID until a backend creates
+// the segment. Errors: out of shared memory.
+const volatile dsm_handle *shared_memory_handle(const char *name);
+
+// Runs `work`, which calls one of the functions above, and returns false if it fails. Waiting works
+// without shared memory, so this swallows any error except a query cancel, and logs only the
+// session's first one, as `problem` with this `detail`.
+bool try_shared_memory(void (*work)(), const char *problem, const char *detail);
+
 } // namespace lease
 
 #endif

@@ -121,6 +121,17 @@ void wake_keeper_now(const LOCKTAG &tag) {
     for_each_holder({nullptr, tag, true}, [](PGPROC *process) { SetLatch(&process->procLatch); });
 }
 
+void wake_head_now(const LOCKTAG &gate) {
+    if (PGPROC *head = head_of_queue(gate))
+        SetLatch(&head->procLatch);
+}
+
+PGPROC *head_of_queue(const LOCKTAG &gate) {
+    PGPROC *head = nullptr;
+    for_each_holder({nullptr, queue_tag(gate), false}, [&head](PGPROC *holder) { head = holder; });
+    return head;
+}
+
 bool has_waiters(const LOCKTAG &gate) {
     return has_conflicting_holder(queue_tag(gate), ExclusiveLock);
 }

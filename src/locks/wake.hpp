@@ -29,6 +29,11 @@ void wake_watchers_at_commit(const LOCKTAG &gate);
 void wake_keeper_at_commit(const LOCKTAG &tag);
 void wake_keeper_now(const LOCKTAG &tag);
 
+void wake_head_now(const LOCKTAG &gate);
+
+// Returns the other backend that is at the head of the lease's queue, or null.
+PGPROC *head_of_queue(const LOCKTAG &gate);
+
 // Returns true if another backend is at the head of the lease's queue.
 bool has_waiters(const LOCKTAG &gate);
 

@@ -70,6 +70,19 @@ void require_execute_on_try(Oid called) {
     require_execute(called, "lease_try", {TEXTOID, TEXTOID, INTERVALOID});
 }
 
+void require_execute_on_acquire(Oid called) {
+    require_execute(called, "lease_acquire", {TEXTOID, TEXTOID, INTERVALOID, INTERVALOID, INT8OID});
+}
+
+void require_execute_on_acquire_all(Oid called) {
+    require_execute(called, "lease_acquire_all",
+                    {TEXTARRAYOID, TEXTOID, INTERVALOID, INTERVALOID, INT8ARRAYOID});
+}
+
+void require_execute_on_activity(Oid called) {
+    require_execute(called, "lease_activity", {});
+}
+
 void require_execute_on_renew(Oid called) {
     require_execute(called, "lease_renew", {TEXTOID, TEXTOID, INTERVALOID, INT8OID});
 }

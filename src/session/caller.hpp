@@ -15,11 +15,14 @@ bool is_autocommit_statement();
 // heuristic, used only for a warning. `fence` is the OID of lease_fence().
 bool is_autocommit_read_only_query(Oid fence);
 
-// These raise a permission error unless the current user may execute lease_try(), lease_renew(),
-// lease_release() or lease_purge_batches(), respectively. Newer variants of those functions call
-// them, so that ALTER EXTENSION UPDATE opens no way around an administrator's earlier REVOKE.
-// `called` is the OID of the variant.
+// These raise a permission error unless the current user may execute the routine in their name, or
+// lease_purge_batches() for the last. Newer variants of those routines call them, so that ALTER
+// EXTENSION UPDATE opens no way around an administrator's earlier REVOKE. `called` is the OID of
+// the variant.
 void require_execute_on_try(Oid called);
+void require_execute_on_acquire(Oid called);
+void require_execute_on_acquire_all(Oid called);
+void require_execute_on_activity(Oid called);
 void require_execute_on_renew(Oid called);
 void require_execute_on_release(Oid called);
 void require_execute_on_purge(Oid called);

@@ -3,6 +3,7 @@
 // Each lease has a heavyweight queue lock. The backend that holds it is the "head", and the others
 // wait for it, so the lock manager keeps them in arrival order and removes those that cancel or
 // exit. lease_try() starts no tenure while it sees a head, so it cannot jump the queue.
+// Waiters that poll have places instead, to which a later head yields (see lease/place.hpp).
 //
 // The head takes the gate after the queue lock, and alternates between attempts and waits:
 // - If the lease is held or cooling, it sleeps on its latch until the expiry, for at most a second.

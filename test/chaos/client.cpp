@@ -227,7 +227,8 @@ Outcome Client::read_token(int lease) {
 
 Outcome Client::read_queue(int lease) {
     return call(invoke(Kind::read_queue, lease),
-                "SELECT (SELECT '' FROM leases WHERE name = $1 AND waiters > 0)",
+                "SELECT (SELECT '' FROM lease_waiters WHERE name = $1 AND kind = 'acquire'"
+                " AND pid IS NOT NULL LIMIT 1)",
                 {name_of_lease(lease)}, Outcome::failed);
 }
 

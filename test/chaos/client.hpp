@@ -37,6 +37,8 @@ public:
     Outcome try_all(const std::vector<int> &leases, Usec ttl);
     Outcome acquire(int lease, Usec ttl, Usec wait);
     Outcome acquire_all(const std::vector<int> &leases, Usec ttl, Usec wait);
+    // Waits by polling, and then gives up its place. One lease uses lease_poll.
+    Outcome poll(const std::vector<int> &leases, Usec ttl, Usec wait);
     Outcome renew(int lease, Usec ttl, bool by_token);
     Outcome renew_all(const std::vector<int> &leases, Usec ttl);
     Outcome release(int lease, bool by_token);
@@ -49,7 +51,7 @@ public:
     // Runs the releases and then the tries in one statement. Returns `ok` if the last try
     // succeeded.
     Outcome batch(const std::vector<Entry> &releases, const std::vector<Entry> &tries);
-    // Returns `ok` if the lease has a waiter.
+    // Returns `ok` if the lease has a blocking waiter. A place can lapse at any clock jump.
     Outcome read_queue(int lease);
     // Hands the lease to a new contender, and continues as that contender. `ttl` must be the
     // lease's most recent TTL.

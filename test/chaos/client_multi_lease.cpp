@@ -98,6 +98,34 @@ Outcome Client::acquire_all(const std::vector<int> &leases, Usec ttl, Usec wait)
         {names_of(leases), owner_of(contender_), interval(ttl), interval(wait)});
 }
 
+// A refusal of lease_poll says nothing about the owner's own tenure, whose row may be locked.
+Outcome Client::poll(const std::vector<int> &leases, Usec ttl, Usec wait) {
+    const std::string owner = owner_of(contender_);
+    for (const Usec until = now() + wait;; sleep_for(2 * millisecond)) {
+        Outcome outcome = Outcome::denied;
+        if (leases.size() > 1) {
+            outcome =
+                call_all_or_none(Kind::acquire, leases, ttl,
+                                 "SELECT tokens FROM lease_poll_all($1::text[], $2, $3::interval)",
+                                 {names_of(leases), owner, interval(ttl)});
+        } else {
+            Operation operation = invoke(Kind::try_acquire, leases[0], ttl);
+            const Response response = query("SELECT token FROM lease_poll($1, $2, $3::interval)",
+                                            {name_of_lease(leases[0]), owner, interval(ttl)});
+            outcome = complete(operation, response, Outcome::failed);
+            outcome = outcome == Outcome::failed && response.ok() ? Outcome::denied : outcome;
+        }
+        if (outcome != Outcome::denied)
+            return outcome;
+        if (now() >= until)
+            break;
+    }
+    return execute("SELECT lease_release(name, $2, token => -1) FROM unnest($1::text[]) AS name",
+                   {names_of(leases), owner})
+               ? Outcome::denied
+               : Outcome::failed;
+}
+
 Outcome Client::release_all() {
     std::vector<Operation> operations;
     for (int lease = 0; lease < config_.leases; lease++)

@@ -38,11 +38,16 @@ private:
     }
     void think(Usec limit) { sleep_for(rng_.between(0, limit)); }
 
+    Outcome block_or_poll(int lease, Usec ttl, Usec wait) {
+        return rng_.one_in(4) ? client_.poll({lease}, ttl, wait)
+                              : client_.acquire(lease, ttl, wait);
+    }
+
     // Passes leases from holders to waiters, while other clients' tries are denied.
     void baseline_step() {
         const int lease = random_lease();
         if (rng_.one_in(3)) {
-            if (client_.acquire(lease, 3 * second, 2 * second) == Outcome::ok) {
+            if (block_or_poll(lease, 3 * second, 2 * second) == Outcome::ok) {
                 think(5 * millisecond);
                 write_transaction(lease);
                 release_and_maybe_retry(lease);
@@ -287,7 +292,7 @@ private:
             return has_result(client_.try_any(random_leases(), random_ttl()));
         case 4:
         case 5:
-            return has_result(client_.acquire(lease, random_ttl(), rng_.between(0, second)));
+            return has_result(block_or_poll(lease, random_ttl(), rng_.between(0, second)));
         case 6:
             return has_result(client_.renew(lease, random_ttl(), rng_.one_in(2)));
         case 7:
@@ -306,7 +311,9 @@ private:
             return has_result(client_.try_all(random_leases(), random_ttl()));
         case 14:
             return has_result(
-                client_.acquire_all(random_leases(), random_ttl(), rng_.between(0, second)));
+                rng_.one_in(4)
+                    ? client_.poll(random_leases(), random_ttl(), second / 10)
+                    : client_.acquire_all(random_leases(), random_ttl(), rng_.between(0, second)));
         case 15:
             return has_result(client_.release_all());
         case 16:

@@ -67,11 +67,25 @@ private:
             sql = waits ? "CALL lease_acquire_all($1, $2, $3::interval, '0.5 s', NULL)"
                         : "SELECT lease_try_all($1, $2, $3::interval)";
         }
-        const Usec ttl = some_ttl();
-        deadline_ = steady_now() + ttl - margin;
         const bool is_single = names_.size() == 1;
-        const auto got = value_of(
-            query(sql, {is_single ? names_[0] : array_of(names_), owner_, text(ttl, " us")}));
+        const bool polls = waits && rng_.one_in(2);
+        if (polls)
+            sql = is_single ? "SELECT token FROM lease_poll($1, $2, $3::interval)"
+                            : "SELECT tokens FROM lease_poll_all($1, $2, $3::interval)";
+        const Usec ttl = some_ttl();
+        const auto attempt = [&] {
+            deadline_ = steady_now() + ttl - margin;
+            return value_of(
+                query(sql, {is_single ? names_[0] : array_of(names_), owner_, text(ttl, " us")}));
+        };
+        auto got = attempt();
+        for (int i = 0; polls && !got && i < 20; i++) {
+            sleep_for(20 * millisecond);
+            got = attempt();
+        }
+        if (polls && !got)
+            query("SELECT lease_release(name, $2, token => -1) FROM unnest($1::text[]) AS name",
+                  {array_of(names_), owner_});
         if (!got)
             return false;
         tokens_.clear();

@@ -50,6 +50,8 @@ $mover->must(q{CALL lease_internal.configure('recovery_grace', '10 s')});
 for my $call (
 	q{CALL lease_acquire('job', 'a', '1 h')},
 	q{CALL lease_acquire_all('{job}', 'a', '1 h')},
+	q{SELECT lease_poll('job', 'a', '1 h')},
+	q{SELECT lease_poll_all('{job}', 'a', '1 h')},
 	q{SELECT lease_try('job', 'a', '1 h')},
 	q{SELECT lease_try_all('{job}', 'a', '1 h')},
 	q{SELECT lease_try_any('{job}', 'a', '1 h')})

@@ -43,6 +43,8 @@ my %attempts = (
 	q{lease_try_any('{lost,other}', 'rival', '30 s')} => '',
 	q{lease_try_all('{lost,other}', 'rival', '30 s')} => '',
 	q{lease_try_each('{lost,other}', '{rival,rival}', '{30 s,30 s}')} => '{0,0}',
+	q{token, lease_release('lost', 'rival') FROM lease_poll('lost', 'rival', '30 s')} => '|f',
+	q{tokens, lease_release('lost', 'rival') FROM lease_poll_all('{lost}', 'rival', '30 s')} => '|f',
 	q{lease_try_once('lost', 'rival', '30 s', 'key')} => '',
 	q{lease_try_once_per('lost', 'rival', '30 s', '1 h')} => '');
 my %end;

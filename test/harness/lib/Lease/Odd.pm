@@ -99,6 +99,8 @@ sub call
 		sub { "lease_release($name, $owner" . _one_of('', ', ' . interval(), ', token => ' . bigint(), ', ' . interval() . ', ' . bigint()) . ')' },
 		sub { "lease_try_all(" . texts($encoding) . ", $owner, " . interval() . ')' },
 		sub { _one_of(qw(lease_try_each lease_release_each)) . "(ARRAY[$name, $name], ARRAY[$owner, 'me'], ARRAY[" . interval() . ", '1 s']::interval[])" },
+		sub { "lease_poll($name, $owner, " . interval() . _one_of('', ', ' . bigint()) . ')' },
+		sub { "lease_poll_all(" . texts($encoding) . ", $owner, " . interval() . ')' },
 		sub { "lease_release_all($owner)" },
 		sub { "lease_hand_over($name, $owner" . _one_of('', ', ' . text($encoding), ', token => ' . bigint()) . ')' },
 		sub { "lease_set_note($name, $owner, " . text($encoding) . _one_of('', ', ' . bigint()) . ')' },
