@@ -38,7 +38,8 @@ BEGIN
 END $$;
 
 -- The first step of a release without a token, or with -1. It waits for an uncommitted hand-over to the place, which
--- has locked it, so that the release then finds that tenure. For -1, `token` becomes the token of that tenure.
+-- has locked it, so that the release then finds that tenure. For -1, `token` becomes the token of that tenure,
+-- unless another process with this owner has accepted it.
 CREATE OR REPLACE FUNCTION lease_internal.give_up_place(lease_name text, claimant text, INOUT token bigint,
                                                         OUT is_waiter boolean)
 LANGUAGE plpgsql AS $$
@@ -51,7 +52,10 @@ BEGIN
     SELECT array_agg(ticket) INTO tickets FROM gone;
     is_waiter := tickets IS NOT NULL OR token IS NOT NULL;
     IF token IS NOT NULL THEN
-        token := COALESCE((SELECT last_token FROM gate WHERE name = lease_name AND handed_to = ANY (tickets)), token);
+        token := COALESCE((SELECT l.token FROM lease_internal.lease_row AS l
+                            WHERE l.name = lease_name AND l.renewed_at = l.acquired_at
+                              AND l.token = (SELECT last_token FROM gate WHERE name = lease_name AND handed_to = ANY (tickets))
+                              FOR NO KEY UPDATE), token);
     END IF;
 END $$;
 
@@ -67,6 +71,24 @@ BEGIN
     END IF;
 END $$;
 
+-- If the lease was handed over to the claimant's place, and nobody has accepted it, does that and returns the token.
+-- Accepting changes the row, so only one of several processes with this owner can do it.
+CREATE OR REPLACE FUNCTION lease_internal.accept_offer(lease_name text, claimant text, duration interval) RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    chosen pg_catalog.uuid := (SELECT p.ticket FROM places_of(ARRAY[lease_name], claimant) AS p
+                                WHERE p.ticket = (SELECT handed_to FROM gate WHERE name = lease_name));
+BEGIN
+    PERFORM FROM lease_internal.lease_row
+      WHERE name = lease_name AND chosen IS NOT NULL AND renewed_at = acquired_at AND expiry > clock_timestamp()
+        FOR NO KEY UPDATE SKIP LOCKED;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    PERFORM leave_places(ARRAY[lease_name], claimant);
+    RETURN accept_hand_over(lease_name, chosen, claimant, duration);
+END $$;
+
 -- Makes one attempt. Returns the token, or NULL without keeping a lock.
 CREATE OR REPLACE FUNCTION lease_internal.attempt_in_turn(lease_name text, own_ticket uuid, claimant text,
                                                           duration interval, only_new boolean)
@@ -76,10 +98,8 @@ DECLARE
     granted bigint;
 BEGIN
     IF outlook = 'own' THEN
-        -- Of two waiters with the same owner, only the one that locks and deletes their place accepts a hand-over.
-        PERFORM FROM queue WHERE ticket = own_ticket FOR UPDATE SKIP LOCKED;
-        granted := CASE WHEN FOUND THEN accept_hand_over(lease_name, own_ticket, claimant, duration) END;
-        granted := COALESCE(granted, CASE WHEN NOT only_new THEN extend(lease_name, claimant, NULL, duration) END);
+        granted := COALESCE(accept_offer(lease_name, claimant, duration),
+                            CASE WHEN NOT only_new THEN extend(lease_name, claimant, NULL, duration) END);
     ELSIF outlook = 'available' THEN
         granted := CASE WHEN NOT has_fixed_snapshot() THEN grant_released(lease_name, claimant, duration, true) END;
         IF granted IS NULL THEN
@@ -149,7 +169,11 @@ BEGIN
     LOCK TABLE lease_internal.lease_row IN ACCESS SHARE MODE; -- same order as a move, to avoid a deadlock
     SELECT * INTO own FROM places_of(lease_names, claimant) ORDER BY since LIMIT 1;
     SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, false, own.ticket);
-    IF own.name IS DISTINCT FROM obstacle THEN
+    -- If the leases are available but have waiters, lists that wait at different ones yield to each other. They would
+    -- swap places forever, so a list only moves towards the first name then.
+    IF own.name < obstacle AND ((find_row(obstacle)).expiry > clock_timestamp()) IS NOT TRUE THEN
+        obstacle := own.name;
+    ELSIF own.name IS DISTINCT FROM obstacle THEN
         PERFORM leave_places(lease_names, claimant);
         own.ticket := NULL;
         own.since := NULL;

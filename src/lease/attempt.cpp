@@ -51,7 +51,8 @@ Availability availability_of(LeaseTuple &lease, const Request &request, Usec now
     if (state == State::available)
         return Availability::available;
     const bool own = state == State::held &&
-                     (!request.only_new_tenure || was_chosen_for(request, lease.row.token)) &&
+                     (!request.only_new_tenure || was_chosen_for(request, lease.row.token) ||
+                      is_offered(lease, request.claim.owner)) &&
                      claim_status(lease, request.claim, now) == ClaimStatus::holder;
     return own ? Availability::held_by_caller : Availability::unavailable;
 }

@@ -112,9 +112,8 @@ bool withdraw_candidacy() {
 }
 
 bool was_chosen_for(const Request &request, std::int64_t token) {
-    if (token == 0 || !request.is_candidate)
-        return token != 0 && token == request.offer;
-    return with_entry(MyProc, [token](const Entry &entry) { return entry.token == token; });
+    return request.is_candidate && token != 0 &&
+           with_entry(MyProc, [token](const Entry &entry) { return entry.token == token; });
 }
 
 std::optional<Candidate> first_candidate(const LOCKTAG &gate) {

@@ -25,22 +25,19 @@ bool change_place(const LOCKTAG &gate, std::string_view owner, Oid role, Change 
     return place != nullptr;
 }
 
-template <typename Test> std::optional<Place> copy_live_place(const LOCKTAG &gate, Test test) {
+template <typename Test> std::optional<Place> copy_place(const LOCKTAG &gate, Test test) {
     std::optional<Place> copy;
     if (PlaceTable *table = PlaceTable::find_for(gate))
         table->with_lock(LW_SHARED, [&] {
-            const Usec now = read_clock();
-            const auto matches = [&](const Place &place) {
-                return place.is_live(now) && test(place);
-            };
-            if (const Place *place = table->first(gate, now, matches))
+            if (const Place *place = table->first(gate, read_clock(), test))
                 copy = *place;
         });
     return copy;
 }
 
 std::optional<Place> first_live_place(const LOCKTAG &gate) {
-    return copy_live_place(gate, [](const Place &) { return true; });
+    const Usec now = read_clock();
+    return copy_place(gate, [now](const Place &place) { return place.is_live(now); });
 }
 
 struct Standing {
@@ -171,8 +168,8 @@ std::optional<Place> leading_place(const LOCKTAG &gate) {
     return first && !head_arrived_before(gate, first->since) ? first : std::nullopt;
 }
 
-std::optional<Place> live_place_of(const LOCKTAG &gate, std::string_view owner, Oid role) {
-    return copy_live_place(gate, belongs_to(owner, role));
+std::optional<Place> place_of(const LOCKTAG &gate, std::string_view owner, Oid role) {
+    return copy_place(gate, belongs_to(owner, role));
 }
 
 bool make_offer(const Place &place, std::int64_t token) {
@@ -180,14 +177,11 @@ bool make_offer(const Place &place, std::int64_t token) {
                         [token](PlaceTable &, Place &shared) { shared.offer = token; });
 }
 
-bool take_offer(const LOCKTAG &gate, std::string_view owner, std::int64_t token) {
-    bool is_offered = false;
-    change_place(gate, owner, GetUserId(), [&](PlaceTable &, Place &place) {
-        is_offered = token != 0 && place.offer == token;
-        if (is_offered)
-            place.offer = 0;
-    });
-    return is_offered;
+bool is_offered(const LeaseTuple &lease, std::string_view owner) {
+    if (was_renewed(lease.row) || PlaceTable::find() == nullptr)
+        return false;
+    const std::optional<Place> place = place_of(gate_tag(lease.name), owner, GetUserId());
+    return place && place->offer != 0 && place->offer == lease.row.token;
 }
 
 } // namespace lease

@@ -38,15 +38,16 @@ void note_arrival(const LOCKTAG &gate, std::string_view owner);
 // Returns a copy of the first live place, unless a backend is ahead of it.
 std::optional<Place> leading_place(const LOCKTAG &gate);
 
-// Returns a copy of this owner's place, if it is live.
-std::optional<Place> live_place_of(const LOCKTAG &gate, std::string_view owner, Oid role);
+// Returns a copy of this owner's place, even if it has lapsed.
+std::optional<Place> place_of(const LOCKTAG &gate, std::string_view owner, Oid role);
 
 // Stores the token of a hand-over in that place. Returns false if its waiter has given up. The
 // caller holds the gate exclusively.
 bool make_offer(const Place &place, std::int64_t token);
 
-// Returns true, to only one caller, if this tenure was handed over to the owner's place.
-bool take_offer(const LOCKTAG &gate, std::string_view owner, std::int64_t token);
+// Returns true if the row's tenure was handed over to this owner's place, and nobody has accepted
+// it. Accepting changes the row, so only one of several processes with this owner can do that.
+bool is_offered(const LeaseTuple &lease, std::string_view owner);
 
 } // namespace lease
 

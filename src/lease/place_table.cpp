@@ -15,6 +15,8 @@ const volatile dsm_handle *handle; // null until this backend has looked it up
 bool has_failed = false;           // only a poll tries again after that
 
 void try_for_places(void (*work)()) {
+    if (IsInParallelMode()) // which allows no subtransaction before PostgreSQL 17
+        return;
     has_failed = !try_shared_memory(work, "session cannot use the places of polling waiters",
                                     "The session can acquire leases out of their order.");
 }
@@ -73,7 +75,8 @@ template <typename Test> PlaceTable::Link &PlaceTable::remove_if(Link &chain, Te
 }
 
 // A role gets a place while it has fewer than are free, so it can take at most half of what the
-// others have left. A database can take three quarters, however many roles it has.
+// others have left. A database can take three quarters, however many roles it has. Another eighth
+// is left for its roles that have only a few places.
 bool PlaceTable::has_share_for(const Place &place) {
     if (count_ < capacity / 2)
         return true;
@@ -89,7 +92,8 @@ bool PlaceTable::has_share_for(const Place &place) {
         of_database += other.gate.locktag_field1 == place.gate.locktag_field1 ? 1 : 0;
     });
     const int unused = capacity - count_;
-    return of_role < unused && of_database < 3 * unused;
+    const bool is_modest = of_role < 64 && unused > capacity / 8;
+    return of_role < unused && (of_database < 3 * unused || is_modest);
 }
 
 Place *PlaceTable::add(const Place &place) {

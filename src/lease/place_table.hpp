@@ -21,7 +21,7 @@ struct Place {
     Usec since;
     Usec seen_at;       // the time of the last poll
     Usec ttl;           // 0 for a waiter for several leases, which cannot accept a hand-over
-    std::int64_t offer; // the token of a hand-over that the waiter has not taken yet, or 0
+    std::int64_t offer; // the token of the last hand-over to this place, or 0
     char owner[max_name_length + 1];
     char name[max_name_length + 1];
 

@@ -58,8 +58,7 @@ bool try_shared_memory(void (*work)(), const char *problem, const char *detail) 
         work();
         return true;
     };
-    // Before PostgreSQL 17, a parallel query cannot start a subtransaction.
-    return !IsInParallelMode() && in_subtransaction(run, log_and_ignore);
+    return in_subtransaction(run, log_and_ignore);
 }
 
 } // namespace lease

@@ -16,7 +16,7 @@ struct Poll {
 };
 
 // Errors: those of grant_nowait().
-Poll poll_lease(Table &table, Request request);
+Poll poll_lease(Table &table, const Request &request);
 
 // Returns the position at the lease that is in the way, or else stores the tokens. Errors: those of
 // grant_all_nowait().

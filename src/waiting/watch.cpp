@@ -24,8 +24,7 @@ struct CurrentHolder {
 void check_pending_hand_over(const LeaseTuple &lease, CurrentHolder &holder) {
     const Row &row = lease.row;
     // A pending hand-over follows a release, has not been renewed, and is not our own write.
-    if (row.last_end != TenureEnd::released ||
-        row.renewed_at.value_or(0) != row.acquired_at.value_or(0) ||
+    if (row.last_end != TenureEnd::released || was_renewed(row) ||
         TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(lease.tuple.t_data)))
         return;
     const LOCKTAG gate = gate_tag(lease.name);

@@ -123,6 +123,26 @@ my %cases = (
 		release('late', $_) for $name, "$name 2";
 		is(queue(), '', 'no place is left');
 	},
+	'lists that wait at different leases do not swap places forever' => sub {
+		hold("$name 2");
+		poll_all($_) for qw(a b c);
+		release('holder');
+		poll_all('a');
+		release('holder', "$name 2");
+		is(scalar(grep { poll_all($_) eq 'holds' } (qw(b a c)) x 3) > 0, 1, 'one of them gets its leases');
+	},
+	'a waiter with a shared owner leaves an accepted hand-over alone' => sub {
+		for my $accept ("SELECT lease_try('$name', 'a', '1 h')", "SELECT lease_renew('$name', 'a', '1 h')", "CALL lease_acquire('$name', 'a', '1 h', '1 s', -1)")
+		{
+			polls('a');
+			$app->must(hand_over());
+			like($app->must($accept), qr/^[t1-9]/, "$accept accepts it");
+			is($app->must("SELECT token FROM lease_poll('$name', 'a', '1 h', -1)"), '', 'a poll does not get it');
+			is($app->must("SELECT lease_release('$name', 'a', token => -1)") . holder(), 'fa', 'and giving up does not release it');
+			release('a');
+			hold();
+		}
+	},
 	'a hand-over reaches a place' => sub {
 		polls(qw(a b));
 		my $behind = block('c');
@@ -143,7 +163,9 @@ my %cases = (
 		polls('a');
 		my $shared = "SELECT COALESCE(position::text, 'holds') FROM lease_poll('$name', 'b', '1 h', -1)";
 		$app->must($shared);
-		is($app->must(hand_over('b')), 't', 'it succeeds');
+		$clock->advance(4);
+		polls('a');
+		is($app->must(hand_over('b')), 't', 'it succeeds, even if the place has lapsed');
 		is(join(' ', map { $app->must($shared) } 1, 2), 'holds 2', 'only one process with that owner accepts');
 	},
 	'a hand-over is not left to a waiter that gives up' => sub {
@@ -220,13 +242,17 @@ subtest 'no role or database can fill the memory' => sub {
 	is(session('stranger')->must("$flood; SELECT count(*) FROM dist_lock_places()"), "4500\n4096", 'a role gets half');
 	is(polls(qw(a b b a)), '1 2 2 1', 'another role keeps its order');
 
-	for my $role (map { "crowd$_" } 1 .. 3)
-	{
+	my $crowd = sub {
+		my ($role, $sql) = @_;
 		$node->safe_psql('postgres', "CREATE ROLE $role LOGIN");
-		session($role)->must($flood);
-	}
+		return session($role)->must($sql);
+	};
+	$crowd->('second', $flood);
 	polls(qw(a b));
-	is(polls(qw(c d c)), '3 3 3', 'in a database that has its share, new waiters get no place');
+	is(polls(qw(c d c)), '3 4 3', 'so it does after two roles have taken the share of the database');
+	$crowd->("crowd$_", $flood =~ s/4500/70/r) for 1 .. 17;
+	polls(qw(a b c d));
+	is(polls(qw(e f e)), '5 5 5', 'in the end, new waiters in that database get no place');
 	$node->safe_psql('postgres', 'CREATE DATABASE elsewhere');
 	$node->safe_psql('elsewhere', 'CREATE EXTENSION lease');
 	($form, my $crowded) = ('elsewhere', $app);
@@ -235,7 +261,7 @@ subtest 'no role or database can fill the memory' => sub {
 	is(polls(qw(a b b a)), '1 2 2 1', 'another database keeps its order');
 	$app = $crowded;
 	$clock->advance(61);
-	is(polls(qw(c d d c)), '1 2 2 1', 'forgotten places are freed');
+	is(polls(qw(e f f e)), '1 2 2 1', 'forgotten places are freed');
 };
 
 Lease::Node::unhurt($node);
