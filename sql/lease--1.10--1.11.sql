@@ -86,6 +86,11 @@ BEGIN
 END $$;
 
 -- This view now counts the waiters that poll.
+DO LANGUAGE plpgsql $$
+DECLARE -- a new definition would reset options that an administrator has set, such as security_invoker
+    options text := (SELECT pg_catalog.array_to_string(reloptions, ', ') FROM pg_catalog.pg_class
+                     WHERE oid OPERATOR(pg_catalog.=) 'leases'::pg_catalog.regclass);
+BEGIN
 CREATE OR REPLACE VIEW leases AS
 SELECT d.name,
        CASE WHEN r.may_see THEN d.owner END AS owner,
@@ -140,6 +145,10 @@ FROM ONLY dist_lock AS d
             ON p.name OPERATOR(pg_catalog.=) d.name
      LEFT JOIN dist_lock_note AS n
             ON n.name OPERATOR(pg_catalog.=) d.name AND n.token OPERATOR(pg_catalog.=) d.token;
+IF options IS NOT NULL THEN
+    EXECUTE pg_catalog.format('ALTER VIEW leases SET (%s)', options);
+END IF;
+END $$;
 COMMENT ON COLUMN leases.waiters IS 'How many waiters are queued for the lease.';
 COMMENT ON VIEW lease_waiters IS 'Waiters for a lease, and sessions that use one in an open transaction.';
 COMMENT ON COLUMN lease_waiters.pid IS 'Process ID of the session; NULL for a prepared transaction, or a waiter that polls.';

@@ -129,7 +129,7 @@ missing_optional() {
     ! wanted tap examples || [ -e "$("$PG_CONFIG" --pkglibdir)/pg_cron.so" ] || echo "postgresql-$major-cron"
     ! wanted tap examples || programs busybox dash supervisord:supervisor
     ! wanted tap server leasectl hosted drivers conformance pools || programs pgbouncer
-    ! wanted tap leasectl || programs nroff:groff-base
+    ! wanted tap leasectl || programs nroff:groff-base pgpool:pgpool2
     ! wanted drivers || missing_drivers
     ! wanted conformance || missing_languages probe
     ! wanted pools || missing_languages pools

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Node;
 use Lease::Odd;
-use Lease::Queue qw(nothing_left);
+use Lease::Queue qw(eventually nothing_left);
 use Lease::Session;
 use PostgreSQL::Test::Utils;
 use Test::More;
@@ -107,6 +107,7 @@ for my $encoding (@encodings)
 	# Names that are always allowed.
 	$runs[0]{session}->insist('SET statement_timeout = 0; SET lock_timeout = 0');
 	$look->must("SELECT lease_break('n1')");
+	eventually($look, 'SELECT count(*) = 0 FROM dist_lock_places()');
 	is($runs[0]{session}->must(q{SELECT lease_try('n1', 'last', '1 h'); SELECT lease_renew('n1', 'last', '1 h'), lease_fence('n1', lease_token('n1', 'last')), lease_release('n1', 'last')}),
 		"t\nt||t", "$encoding: then all is well");
 	$_->quit for $look, map { $_->{session} } @runs;

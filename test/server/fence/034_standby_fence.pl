@@ -9,7 +9,7 @@ use Lease::Node;
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-my $primary = Lease::Node::make('primary', streaming => 1);
+my $primary = Lease::Node::make('primary', streaming => 1, 'lease.failover_grace' => 0);
 $primary->backup('copy');
 my $standby = PostgreSQL::Test::Cluster->new('standby');
 $standby->init_from_backup($primary, 'copy', has_streaming => 1);

@@ -30,6 +30,7 @@ my %functions = (
 	lease_try_all => q{cardinality(lease_try_all('{job, other}', 'me', '1 h')) = 2},
 	lease_renew_all => "$try AND lease_renew_all('{job}', 'me', '1 h') = '{job}'",
 	lease_release_all => "$try AND lease_release_all('me') @> '{job}'",
+	dist_lock_places => q{(lease_poll('busy', 'me', '1 h')).position > 0 AND EXISTS (SELECT FROM dist_lock_places())},
 	lease_poll => q{(lease_poll('job', 'me', '1 h')).token > 0 AND (lease_poll('busy', 'me', '1 h')).position > 0},
 	lease_poll_all => q{cardinality((lease_poll_all('{job, other}', 'me', '1 h')).tokens) = 2},
 	lease_try_each => q{(lease_try_each('{job}', '{me}', '{1 h}'))[1] > 0},
