@@ -222,7 +222,10 @@ final class Probe {
   static String outcome(Callable<Boolean> call) {
     try {
       return call.call() ? "done" : "busy";
-    } catch (NotAcquired | InterruptedException error) {
+    } catch (NotAcquired error) {
+      return error.recoveryEnd().map(end -> "recovering " + end.getEpochSecond() + "."
+          + String.format("%09d", end.getNano())).orElse("busy");
+    } catch (InterruptedException error) {
       return "busy";
     } catch (Lost error) {
       System.err.println(error.getMessage());

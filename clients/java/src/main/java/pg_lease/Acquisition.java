@@ -12,9 +12,9 @@ import pg_lease.Errors.NoFreeConnection;
 import pg_lease.Session.Response;
 
 /**
- * Acquires a lease: makes an attempt, waits if the caller wants to, and retries after errors. A job
- * that does not wait is delayed until the end of a {@link Recovery} period. It runs in the caller's
- * thread, and needs no lock.
+ * Acquires a lease: makes an attempt, waits if the caller wants to, and retries after errors. In a
+ * {@link Recovery} period, a scheduled job that does not wait gets a {@link Delay}. It runs in the
+ * caller's thread, and needs no lock.
  *
  * <p>Invariant: an acquisition that fails releases whatever the server may have granted. An
  * interrupt ends it within about two seconds, and the release then continues in the background.
@@ -33,9 +33,9 @@ final class Acquisition {
   private Waits.Position position;
   // An attempt comes first, because a wait occupies a connection.
   private boolean shouldAttempt = true;
-  private boolean hasAttempted; // An attempt has had a response since the last error.
+  private boolean hasAttempted; // The latest attempt still explains a refusal.
   private Recovery recovery; // This period explains the latest refusal, or is null.
-  private boolean isDelayed;
+  private Delay delay; // The delay is null unless a period has refused a scheduled job.
   private boolean mayHold; // The server may have granted at least one of the names.
   private boolean hasCancelledWait; // The latest response may follow a cancel request.
   private long warnAt = began + Timeouts.DEADLOCK_WARNING_DELAY;
@@ -68,22 +68,20 @@ final class Acquisition {
     tenures.add(tenure, provider.current());
     connections = tenure.components.connections;
     try {
-      if (run != null
-          && !query(Purpose.RUN, session -> run.isDue(session, responseDeadline(Clock.now())))) {
+      if (run != null && !query(Purpose.RUN, run::isDue)) {
         return false;
       }
       if (tenure.keep != null) {
-        query(Purpose.CALL, session -> session.execute(responseDeadline(Clock.now()),
-            Statements.CHECK_KEEP, tenure.names.get(0), tenure.owner,
-            Statements.interval(tenure.keep)));
+        query(Purpose.CALL, (session, until) -> session.execute(until, Statements.CHECK_KEEP,
+            tenure.names.get(0), tenure.owner, Statements.interval(tenure.keep)));
       }
       if (timeouts.waitTimeout > 0) {
         joinQueue();
       }
       boolean isGranted = retry(this::attemptOrWait);
-      while (!isGranted && recovery != null && caller == Caller.JOB && timeouts.waitTimeout == 0) {
-        delay();
-        isGranted = retry(this::attemptOrWait);
+      boolean isScheduled = caller == Caller.TASK || run != null && run.isPeriodic();
+      if (!isGranted && recovery != null && isScheduled && timeouts.waitTimeout == 0) {
+        isGranted = attemptAfterDelay(run);
       }
       waits.checkOpen();
       if (!isGranted) {
@@ -106,26 +104,28 @@ final class Acquisition {
     }
   }
 
-  /** Sleeps until the end of the recovery period, without a reserved session. */
-  private void delay() throws InterruptedException {
-    if (!isDelayed) {
-      recovery.warnOfDelay(tenure);
+  private boolean attemptAfterDelay(Runs run) throws SQLException, InterruptedException {
+    recovery.warnOfDelay(tenure);
+    delay = new Delay(tenure, run, waits, this::query, began);
+    while (delay.awaitAttempt(recovery)) {
+      tenure.requestedAt = Clock.now();
+      if (retry(this::attemptOrWait)) {
+        delay.shortenKeep();
+        return true;
+      }
     }
-    isDelayed = true;
-    connections.addTenures(-1);
-    try {
-      waits.sleep(recovery.end());
-    } finally {
-      connections.addTenures(1);
-    }
-    tenure.requestedAt = Clock.now();
-    inDoubtDeadline = 0; // The next attempt gets its own retries.
+    recovery = null; // The job is skipped because of another holder.
+    return false;
   }
 
-  private void reportRefusal() {
+  private void reportRefusal() throws SQLException {
     if (caller == Caller.ACQUIRE) {
-      throw new NotAcquired(recovery != null ? recovery.refusal(tenure) : "not available: "
-          + String.join(", ", tenure.names) + " (query the view leases to see if it is held)");
+      throw recovery != null ? recovery.notAcquired(tenure) : new NotAcquired("not available: "
+          + String.join(", ", tenure.names) + " (query the view leases to see if it is held)",
+          null);
+    }
+    if (recovery != null && caller == Caller.JOB) {
+      throw recovery.failure(tenure);
     }
     if (recovery != null) {
       recovery.warnOfRefusal(tenure, connections.source);
@@ -143,12 +143,12 @@ final class Acquisition {
   }
 
   /** Sends statements that change nothing, and retries them after the same errors as a wait. */
-  private <T> T query(Purpose purpose, Connections.Use<T> statements)
+  private <T> T query(Purpose purpose, Delay.Query<T> statements)
       throws SQLException, InterruptedException {
     Connections.Use<T> use = session -> {
       try {
         session.isInterruptible = true;
-        return statements.on(session);
+        return statements.on(session, responseDeadline(Clock.now()));
       } catch (SQLException error) {
         if (session.mustNotWait && Errors.has(error, Errors.LOCKED)) {
           // Retry for as long as another session would have waited for the lock.
@@ -253,7 +253,8 @@ final class Acquisition {
         if (error instanceof InDoubt && inDoubtDeadline <= waitDeadline) {
           inDoubtDeadline = now + timeouts.inDoubtTimeout();
         }
-        long deadline = Math.max(waitDeadline, inDoubtDeadline);
+        long deadline =
+            delay != null ? delay.retryDeadline : Math.max(waitDeadline, inDoubtDeadline);
         if (error instanceof NoFreeConnection && isStarved()) {
           deadline = Math.min(deadline, began + connections.connectTimeout);
         }
@@ -267,7 +268,12 @@ final class Acquisition {
         }
         hasResponded = false;
         hasAttempted = false;
-        await(() -> false, backoff.next("acquire " + tenure.title(), error, deadline));
+        long retryAt = backoff.next("acquire " + tenure.title(), error, deadline);
+        if (delay != null) {
+          waits.sleep(retryAt);
+        } else {
+          await(() -> false, retryAt);
+        }
       }
     }
   }
@@ -282,7 +288,7 @@ final class Acquisition {
           : waits.requestSlot(position) ? waitOnServer() : poll())) {
         return true;
       }
-      // The error may have been a failover, and only an attempt shows its recovery period.
+      // Only an attempt shows a recovery period, which an error may have begun or a wait outlasted.
     } while (Clock.now() < waitDeadline || !hasAttempted);
     return false;
   }
@@ -321,7 +327,9 @@ final class Acquisition {
         throw error;
       }
       // A role may have the privilege for lease_acquire, but not for lease_try.
-      return sendWait(session, deadline, Duration.ZERO);
+      Recovery period = session.execute(deadline, Statements.RECOVERY).recovery();
+      Response response = sendWait(session, deadline, Duration.ZERO);
+      return new Response(response.value(), response.sent(), response.statements(), period);
     }
   }
 
@@ -351,6 +359,7 @@ final class Acquisition {
 
   /** Waits in the server's queue. Returns null if the wait was cut short and has to start again. */
   private Response waitOnServer() throws SQLException, InterruptedException {
+    hasAttempted = hasAttempted && recovery == null;
     long deadline = Math.min(connectDeadline(), Clock.now() + (connections.source.isBorrowing
         ? Timeouts.WAITER_BORROW_TIMEOUT : connections.connectTimeout));
     try {
@@ -422,16 +431,12 @@ final class Acquisition {
     hasResponded = true;
     boolean isGranted = response.value() != null;
     mayHold = mayHold || isGranted;
-    if (response.recovery() != null || recovery != null && recovery.isOver()) {
-      recovery = response.recovery();
-    }
-    if (isGranted && isDelayed) {
-      // All machines wake at once, and a short job could finish before the slowest has tried.
-      waits.sleep(Clock.now() + timeouts.pauseAfterDelay());
+    recovery = isGranted ? null : response.recovery();
+    if (isGranted && delay != null && !delay.acceptsGrant()) {
+      return false;
     }
     long sent = response.sent();
-    if (isGranted
-        && (isDelayed || hasCancelledWait || Clock.now() - sent > timeouts.renewalInterval())) {
+    if (isGranted && (hasCancelledWait || Clock.now() - sent > timeouts.lateGrantAge())) {
       // The grant may be almost as old as the request, so a renewal restarts the TTL. The renewal
       // also waits for a synchronous standby, which a cancelled grant may not have reached.
       sent = Clock.now();
@@ -467,8 +472,10 @@ final class Acquisition {
 
   /** The call of the application. */
   enum Caller {
-    /** A job of run() or a task of ShedLock, which a recovery period delays. */
+    /** A job of run(), which a recovery period delays if it has oncePer, and otherwise fails. */
     JOB,
+    /** A task of ShedLock, which a recovery period delays. */
+    TASK,
     TRY_ACQUIRE,
     /** Waits indefinitely by default, and throws instead of returning no lease. */
     ACQUIRE,

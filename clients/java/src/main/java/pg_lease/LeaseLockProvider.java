@@ -9,8 +9,7 @@ import pg_lease.Acquisition.Caller;
 
 /**
  * A lock provider for ShedLock 4.9 or later. It renews the lease while the task runs, and
- * interrupts the task's thread if the lease is lost. While the server grants no leases after a
- * failover, {@code lock} sleeps, so that the task is delayed instead of skipped.
+ * interrupts the task's thread if the lease is lost.
  *
  * <p>{@code lockAtMostFor} is the TTL: the lease expires this long after the process dies, but no
  * sooner than one second. {@code lockAtLeastFor} keeps other processes out for that long after the
@@ -18,6 +17,10 @@ import pg_lease.Acquisition.Caller;
  *
  * <p>Because of the renewals, a task that hangs blocks its job on all nodes indefinitely. To
  * prevent that, use {@link #expireAtLockAtMostFor}.
+ *
+ * <p>While the server grants no leases after a failover, {@code lock} sleeps, and so occupies its
+ * scheduler thread. The task then runs unless anyone has acquired or released its lease in the
+ * meantime. The delay is subtracted from {@code lockAtLeastFor}, down to five seconds.
  */
 public final class LeaseLockProvider implements LockProvider {
   private static final ThreadLocal<Task> CURRENT = new ThreadLocal<>();
@@ -67,7 +70,7 @@ public final class LeaseLockProvider implements LockProvider {
     Leases.Options options =
         new Leases.Options(ttl(task.getLockAtMostFor())).keep(capped(task.getLockAtLeastFor()));
     try {
-      return Optional.ofNullable(leases.tryUnchecked(task.getName(), options, Caller.JOB))
+      return Optional.ofNullable(leases.tryUnchecked(task.getName(), options, Caller.TASK))
           .map(lease -> new Task(lease).handle);
     } catch (InterruptedException error) {
       Thread.currentThread().interrupt();

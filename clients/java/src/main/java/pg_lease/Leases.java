@@ -107,8 +107,10 @@ public final class Leases implements AutoCloseable {
    * Acquires the lease, runs your job in this thread, and releases the lease. If the lease is lost
    * in the meantime, the thread is interrupted.
    *
-   * <p>After a failover, the server grants no leases for a while. Unless you have set
-   * {@link Options#waitFor}, this sleeps until then, so that the job is delayed instead of skipped.
+   * <p>After a failover, the server grants no leases for a while. A job with {@code oncePer} and no
+   * {@link Options#waitFor} sleeps until this recovery period ends. Any other job fails as in an
+   * outage, unless its wait outlasts the period. Give a daily or monthly job a wait, or an outage
+   * loses that run.
    *
    * <p>With {@code once} or {@code oncePer}, this returns only after the success has been recorded.
    * If the job throws, this waits up to 5 seconds for the failure to be recorded, after which the
@@ -116,6 +118,7 @@ public final class Leases implements AutoCloseable {
    *
    * @return false if the job was skipped, because another owner holds the lease, or because the run
    *     has already succeeded or has no attempts left
+   * @throws SQLException if the server is unavailable. In a recovery period, its SQLSTATE is 57P03.
    * @throws Lost if the lease was lost before the job finished
    * @throws E if the job throws it. Use {@link Lost#behind} to see whether the lease was also lost.
    */

@@ -63,6 +63,12 @@ record Privileges(String schema, String role, List<String> present, List<String>
         + " TO " + role, "42501");
   }
 
+  /** Returns the error for a role that may not read the view leases. */
+  SQLException refusalOfView(SQLException cause) {
+    return new SQLException("the role lacks privileges: run GRANT SELECT ON " + schema
+        + ".leases TO " + role, "42501", cause);
+  }
+
   /** GRANT needs the argument types only if the name is overloaded. */
   private String forGrant(String signature) {
     String name = name(signature);

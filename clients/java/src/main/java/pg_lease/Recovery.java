@@ -1,5 +1,7 @@
 package pg_lease;
 
+import java.sql.SQLException;
+import java.time.Instant;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
@@ -19,10 +21,6 @@ record Recovery(long end) {
     return seconds == null ? null : new Recovery(Clock.now() + (long) (seconds * Timeouts.SECOND));
   }
 
-  boolean isOver() {
-    return Clock.now() >= end;
-  }
-
   void warnOfDelay(Tenure tenure) {
     Log.warn(tenure.title() + (tenure.isSingle() ? " is" : " are") + " delayed: " + reason(), null);
   }
@@ -36,7 +34,16 @@ record Recovery(long end) {
     }
   }
 
-  String refusal(Tenure tenure) {
+  /** Returns the error for a job, with the SQLSTATE of a server that is starting up. */
+  SQLException failure(Tenure tenure) {
+    return new SQLException(refusal(tenure), "57P03");
+  }
+
+  NotAcquired notAcquired(Tenure tenure) {
+    return new NotAcquired(refusal(tenure), Instant.now().plusNanos(end - Clock.now()));
+  }
+
+  private String refusal(Tenure tenure) {
     return tenure.title() + (tenure.isSingle() ? " was" : " were") + " not acquired: " + reason();
   }
 
