@@ -41,6 +41,9 @@ public final class LeaseLockProvider implements LockProvider {
   /**
    * Returns a provider that does not renew, so that a lease expires after {@code lockAtMostFor}
    * unless the task extends its lock. The task is interrupted up to 2.5 seconds before the expiry.
+   *
+   * <p>The library still checks the lease at least every 10 seconds, and interrupts the task if it
+   * is lost. A check that gets no response has no effect on the task.
    */
   public LeaseLockProvider expireAtLockAtMostFor() {
     return new LeaseLockProvider(leases, false);
@@ -98,7 +101,7 @@ public final class LeaseLockProvider implements LockProvider {
       interruption = new Interruption(lease);
       CURRENT.set(this);
       if (!isRenewing) {
-        lease.stopRenewing();
+        lease.checkOnly();
       }
     }
 
