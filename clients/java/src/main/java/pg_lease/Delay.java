@@ -123,7 +123,7 @@ final class Delay {
     T on(Session session, long until) throws SQLException;
   }
 
-  /** The result of {@link Statements#ROW}. */
+  /** What the view leases shows about the lease. */
   private record Row(boolean isHeld, long grants, long takeovers, double unchangedSeconds) {
     static Row of(Object result) {
       String[] columns = (String[]) result;

@@ -119,10 +119,7 @@ abstract class Fixture {
 
   /** Starts pgbouncer, and returns its URL. */
   final String startPooler(Path dir) throws Exception {
-    int port;
-    try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-      port = free.getLocalPort();
-    }
+    int port = freePort();
     Path settings = Files.write(dir.resolve("pgbouncer.ini"), List.of(
         "[databases]", "jobs = host=127.0.0.1 user=app port=" + System.getenv("PGPORT"),
         "[pgbouncer]", "listen_addr = 127.0.0.1", "listen_port = " + port, "unix_socket_dir =",
@@ -133,6 +130,16 @@ abstract class Fixture {
     closing(() -> pooler.destroyForcibly().waitFor());
     assertTrue(pooler.errorReader().lines().anyMatch(line -> line.contains("process up")));
     return "jdbc:postgresql://127.0.0.1:" + port + "/jobs?user=app";
+  }
+
+  static void signal(Process process, String name) throws Exception {
+    output(new ProcessBuilder("sh", "-c", "kill -" + name + " " + process.pid()).start());
+  }
+
+  static int freePort() throws IOException {
+    try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
+      return free.getLocalPort();
+    }
   }
 
   static String output(Process process) throws Exception {

@@ -1,9 +1,8 @@
 package pg_lease;
 
-import java.net.InetAddress;
-import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.StandardOpenOption;
 import java.util.List;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
@@ -20,9 +19,7 @@ final class Server implements AutoCloseable {
   private final Path data;
 
   private Server(String sourcePort, boolean isStandby, String... settings) throws Exception {
-    try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-      port = free.getLocalPort();
-    }
+    port = Fixture.freePort();
     data = FOLDER.resolve("copy-" + port);
     run("pg_basebackup", "-h", FOLDER.toString(), "-p", sourcePort, "-D", data.toString(),
         "--checkpoint=fast", "--no-sync", "--write-recovery-conf");
@@ -57,7 +54,13 @@ final class Server implements AutoCloseable {
     start("-c primary_conninfo=");
   }
 
-  private void start(String... settings) throws Exception {
+  /** Changes a setting, which takes effect shortly afterwards. */
+  void configure(String line) throws Exception {
+    Files.writeString(data.resolve("postgresql.conf"), line + "\n", StandardOpenOption.APPEND);
+    control("reload");
+  }
+
+  void start(String... settings) throws Exception {
     control("start", "-l", data + "/log", "-o", "-p " + port + " " + String.join(" ", settings));
   }
 

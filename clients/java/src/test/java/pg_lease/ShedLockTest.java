@@ -156,6 +156,20 @@ final class ShedLockTest extends Fixture {
   }
 
   @Test
+  void checksNeitherExtendTheLeaseNorInterruptWithoutResponse() throws Exception {
+    closing(provider.expireAtLockAtMostFor().lock(task("checked", 15, 0)).orElseThrow()::unlock);
+    try (Connection db = lockTable()) {
+      eventually(() -> hasLogged("could not check lease \"checked\""));
+      db.commit();
+    }
+    await("SELECT true FROM pg_stat_activity WHERE application_name = 'pg_lease' AND state = 'idle'"
+        + " AND query ~ 'pg_is_in_recovery'");
+    assertFalse(LeaseLockProvider.lease().lost());
+    assertEquals(true,
+        sql("SELECT expiry = acquired_at + '15 s' FROM leases WHERE name = 'checked'"));
+  }
+
+  @Test
   void extendMovesTheEndOfLeaseThatIsNotRenewed() throws Exception {
     ExtensibleLockProvider limited =
         new LeaseExtensibleLockProvider(provider.expireAtLockAtMostFor());
