@@ -40,7 +40,7 @@ final class Acquisition {
   private boolean hasCancelledWait; // The latest response may follow a cancel request.
   private long warnAt = began + Timeouts.DEADLOCK_WARNING_DELAY;
   private long inDoubtDeadline;
-  private boolean hasMetDroppedRole;
+  private boolean hasReconnected;
   private boolean hasResponded; // The server has responded to an attempt since the last error.
   private long cleanupTimeout = Timeouts.CLEANUP_TIMEOUT;
 
@@ -246,8 +246,9 @@ final class Acquisition {
       } catch (SQLException error) {
         waits.checkOpen();
         long now = Clock.now();
-        if (Errors.isDroppedRole(error) && !hasMetDroppedRole) {
-          hasMetDroppedRole = true;
+        // An idle session may be on a standby, because there was no primary when it was opened.
+        if ((Errors.isDroppedRole(error) || Errors.has(error, "25006")) && !hasReconnected) {
+          hasReconnected = true;
           continue;
         }
         if (error instanceof InDoubt && inDoubtDeadline <= waitDeadline) {

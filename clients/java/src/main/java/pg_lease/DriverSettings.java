@@ -2,10 +2,13 @@ package pg_lease;
 
 import java.io.IOException;
 import java.sql.SQLException;
+import java.util.Map;
 import java.util.Properties;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.postgresql.Driver;
 import org.postgresql.ds.PGSimpleDataSource;
+import org.postgresql.hostchooser.HostRequirement;
 
 /**
  * Reads the application's settings for the driver, and adds the library's defaults.
@@ -14,6 +17,8 @@ import org.postgresql.ds.PGSimpleDataSource;
  */
 final class DriverSettings {
   private static final String TARGET = "targetServerType";
+  private static final String PREFER_PRIMARY = "preferPrimary";
+  private static final String RECHECK = "hostRecheckSeconds";
 
   private DriverSettings() {
   }
@@ -41,9 +46,7 @@ final class DriverSettings {
     settings.setProperty("socketTimeout", String.valueOf(seconds));
     settings.setProperty("sslResponseTimeout", String.valueOf(1000 * seconds));
     settings.setProperty("tcpKeepAlive", "true");
-    if (lacksTarget(url, given)) {
-      settings.setProperty(TARGET, "primary");
-    }
+    settings.putAll(choiceOfHost(url, given));
     settings.putAll(given);
     if (user != null) {
       settings.setProperty("user", user);
@@ -54,14 +57,15 @@ final class DriverSettings {
     return settings;
   }
 
-  /** Returns a copy that asks for the primary if the source needs that, or else the source. */
+  /** Returns a copy that prefers the primary if the source needs that, or else the source. */
   static DataSource withTarget(DataSource source) throws SQLException {
     // A subclass might choose the database or the password.
     if (source.getClass() != PGSimpleDataSource.class) {
       return source;
     }
     PGSimpleDataSource simple = (PGSimpleDataSource) source;
-    if (!lacksTarget(simple.getUrl(), new Properties())) {
+    Map<String, String> choice = choiceOfHost(simple.getUrl(), new Properties());
+    if (choice.isEmpty()) {
       return source;
     }
     PGSimpleDataSource copy = new PGSimpleDataSource();
@@ -70,13 +74,27 @@ final class DriverSettings {
     } catch (IOException | ClassNotFoundException error) {
       throw new SQLException("could not copy the data source", "08001", error);
     }
-    copy.setTargetServerType("primary");
+    for (Map.Entry<String, String> setting : choice.entrySet()) {
+      copy.setProperty(setting.getKey(), setting.getValue());
+    }
     return copy;
   }
 
-  /** Returns whether the driver would take any of several hosts, and so perhaps a standby. */
-  private static boolean lacksTarget(String url, Properties given) {
-    return hosts(url, given) > 1 && !parse(url, given).containsKey(TARGET);
+  /**
+   * Returns the settings that make the driver prefer the primary among several hosts. It must not
+   * insist on one, because Pgpool may send the driver's question to a standby, and a role may be
+   * read-only until the pool's hook has run.
+   */
+  private static Map<String, String> choiceOfHost(String url, Properties given) {
+    Properties chosen = parse(url, given);
+    if (hosts(url, given) == 1 || chosen.containsKey(TARGET)) {
+      return Map.of();
+    }
+    if (Stream.of(HostRequirement.values()).noneMatch(each -> each.name().equals(PREFER_PRIMARY))) {
+      return Map.of(TARGET, "primary"); // An old driver can only insist.
+    }
+    // The driver would remember a promoted host as a standby for 10 s, and take another standby.
+    return Map.of(TARGET, PREFER_PRIMARY, RECHECK, chosen.getProperty(RECHECK, "0"));
   }
 
   /** Returns what the application has chosen in the URL, the properties or a service file. */

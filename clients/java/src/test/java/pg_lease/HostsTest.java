@@ -2,6 +2,8 @@ package pg_lease;
 
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
@@ -9,6 +11,7 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.sql.SQLException;
 import java.util.List;
 import java.util.Properties;
 import java.util.concurrent.CyclicBarrier;
@@ -58,6 +61,8 @@ final class HostsTest extends Fixture {
       assertEquals(READ_ONLY, refusal(way.apply(url + "&targetServerType=any")));
       assertEquals(READ_ONLY, refusal(way.apply(Server.url(standby))));
     }
+    String withOldDriver = System.getProperty("old.driver") + ":" + CLASS_PATH;
+    assertEquals("page 1\npage 2\npage 3\n", output(java(withOldDriver, "Report", url)));
     HikariDataSource pool = hikari(url);
     pool.addDataSourceProperty("targetServerType", "any");
     assertEquals(READ_ONLY, refusal(new Leases(pool)));
@@ -91,6 +96,81 @@ final class HostsTest extends Fixture {
           "SELECT renewed_at > '" + now + "' FROM leases WHERE name = '" + lease.name() + "'");
     })));
     assertEquals(0L, sql(Server.url(next), "SELECT count(*) FROM leases WHERE state = 'held'"));
+  }
+
+  @Test
+  void jobsReachTheLastHostRightAfterItsPromotion() throws Exception {
+    assertTrue(leases.run("done", OPTIONS.once("key"), Lease::check));
+    Server other = closing(Server.standby());
+    Server next = closing(Server.standby("-c lease.failover_grace=0"));
+    String url = Server.url(other, next);
+    List<Leases> machines = ways.stream().map(way -> closing(way.apply(url))).toList();
+    for (Leases machine : machines) {
+      // This leaves an idle session on a standby, and both hosts in the driver's cache.
+      assertThrows(SQLException.class, () -> machine.run("job", TTL, NEVER));
+      assertFalse(machine.run("done", OPTIONS.once("key"), NEVER));
+    }
+    next.control("promote");
+    if (sql("SELECT to_regnamespace('lease_internal')") != null) {
+      sql(Server.url(next), "CALL lease_internal.configure('failover_grace', '0')");
+    }
+    for (Leases machine : machines) {
+      assertTrue(machine.run("job", TTL, Lease::check));
+    }
+  }
+
+  @Test
+  void jobsPassTwoPgpoolsThatSendQueriesToStandby(@TempDir Path dir) throws Exception {
+    Server standby = closing(Server.standby());
+    String url = "jdbc:postgresql://" + startPgpool(dir.resolve("first"), standby) + ","
+        + startPgpool(dir.resolve("second"), standby) + "/jobs?user=postgres";
+    assertEquals("on", sql(url, "SHOW transaction_read_only"));
+    for (Function<String, Leases> way : ways) {
+      assertTrue(closing(way.apply(url)).run("job", TTL, Lease::check));
+    }
+  }
+
+  /** Starts a Pgpool that sends every query to the standby if it can, and returns its address. */
+  private String startPgpool(Path dir, Server standby) throws Exception {
+    int port = freePort();
+    Path settings = Files.writeString(Files.createDirectory(dir).resolve("pgpool.conf"), """
+        backend_clustering_mode = 'streaming_replication'
+        listen_addresses = '127.0.0.1'
+        port = %d
+        pcp_listen_addresses = ''
+        socket_dir = '%2$s'
+        pcp_socket_dir = '%2$s'
+        logdir = '%2$s'
+        pid_file_name = '%2$s/pid'
+        pool_passwd = ''
+        num_init_children = 12
+        sr_check_user = 'postgres'
+        backend_hostname0 = '127.0.0.1'
+        backend_port0 = %3$s
+        backend_weight0 = 0
+        backend_hostname1 = '127.0.0.1'
+        backend_port1 = %4$d
+        backend_weight1 = 1
+        """.formatted(port, dir, System.getenv("PGPORT"), standby.port));
+    Path log = dir.resolve("log");
+    Process pgpool = new ProcessBuilder("/usr/sbin/pgpool", "-n", "-f", settings.toString())
+        .redirectErrorStream(true).redirectOutput(log.toFile()).start();
+    closing(() -> {
+      signal(pgpool, "INT"); // After TERM, it would wait for its clients.
+      pgpool.waitFor();
+    });
+    eventually(() -> Files.readString(log).contains("successfully started"));
+    return "127.0.0.1:" + port;
+  }
+
+  @Test
+  void roleMayBeReadOnlyUntilThePoolsHookHasRun() throws Exception {
+    sql("CREATE ROLE reader LOGIN; ALTER ROLE reader SET default_transaction_read_only = on");
+    closing(() -> sql("DROP ROLE reader"));
+    String host = "//127.0.0.1:" + System.getenv("PGPORT") + ",";
+    HikariDataSource pool = hikari(url("jobs", "reader").replace("//", host));
+    pool.setConnectionInitSql("SET default_transaction_read_only = off");
+    assertTrue(closing(new Leases(pool)).run("job", TTL, Lease::check));
   }
 
   @Test
