@@ -5,9 +5,11 @@ import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLWarning;
 import java.sql.Statement;
@@ -15,6 +17,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /**
@@ -22,6 +25,7 @@ import org.junit.jupiter.params.provider.ValueSource;
  * app may execute all of its functions and create objects in its schema.
  */
 class MigrationRolesTest extends Fixture {
+  private static final Path SCRIPT = Path.of("examples/shedlock-begin.sql");
   private static final String PATH = "&currentSchema=billing,public";
   private static final String OWNER = url("jobs", "billing") + PATH;
   private static final String OTHER = url("jobs", "app") + PATH;
@@ -51,12 +55,24 @@ class MigrationRolesTest extends Fixture {
 
   /** Runs the script as that role, and returns its first warning or null. */
   private SQLWarning begin(String role) throws Exception {
-    try (Statement script = closing(connect()).createStatement()) {
-      script.execute("SET ROLE " + role + ";"
-          + Files.readString(Path.of("examples/shedlock-begin.sql"))
-              .replace("= public,", "= billing, public,"));
+    return begin(role, Files.readString(SCRIPT));
+  }
+
+  private SQLWarning begin(String role, String text) throws Exception {
+    try (Connection db = connect(); Statement script = db.createStatement()) {
+      script.execute("SET ROLE " + role + ";" + text.replace("= public,", "= billing, public,"));
       return script.getWarnings();
     }
+  }
+
+  private static String scriptOf(String release) throws Exception {
+    if (release.equals("current")) {
+      return Files.readString(SCRIPT);
+    }
+    assumeTrue(Files.exists(Path.of("../../.git")), "it needs the git history");
+    String commit = Files.readAllLines(Path.of("../../release/commits.txt")).stream()
+        .filter(line -> line.startsWith(release + " ")).findAny().orElseThrow().split(" ")[1];
+    return output(new ProcessBuilder("git", "show", commit + ":./" + SCRIPT).start());
   }
 
   private static void assertRefused(String statements) {
@@ -131,12 +147,41 @@ class MigrationRolesTest extends Fixture {
     assertEquals("held", state("cleanup"));
   }
 
+  @ParameterizedTest
+  @CsvSource({"current, billing", "current, postgres", "1.10, billing", "1.9.5, billing",
+      "1.8, billing"})
+  void scriptRunsAgainWhileTaskIsRunning(String release, String role) throws Exception {
+    begin("billing", scriptOf(release));
+    sql(OWNER, LOCK);
+    String privileges = "SELECT proowner::regrole || ' ' || proacl::text FROM pg_proc"
+        + " WHERE proname = 'shedlock_takes_lease'";
+    Object before = sql(privileges);
+    assertNull(begin(role));
+    assertEquals(before, sql(privileges));
+    assertEquals(1, sql(OWNER, "UPDATE shedlock SET lock_until = lock_until + '100 years'"));
+    assertEquals(1, sql(OWNER, "UPDATE shedlock SET lock_until = locked_at"));
+    assertEquals("free", state("cleanup"));
+    assertRefusedOn("billing.other");
+  }
+
   @Test
-  void runningTaskKeepsItsLeaseWhenTheFunctionIsReplaced() throws Exception {
-    begin("billing");
-    sql(OWNER, LOCK + "; DROP FUNCTION shedlock_takes_lease CASCADE");
-    begin("billing");
-    assertEquals(1, sql(OWNER, EXTEND));
+  void memberOfTheApplicationsRoleRunsScriptAgain() throws Exception {
+    sql("GRANT app TO billing");
+    lockAsApplication();
+    // Unlike SET ROLE in a superuser's session, the owner's own session needs the membership.
+    sql(OWNER, Files.readString(SCRIPT).replace("= public,", "= billing, public,")
+        .replace("\nUPDATE", "\nSET LOCAL ROLE app; UPDATE"));
+    assertEquals(1, sql(OTHER, EXTEND));
+    assertEquals(1, sql(OTHER, "UPDATE shedlock SET lock_until = locked_at"));
+    assertEquals("free", state("cleanup"));
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"billing", "postgres"})
+  void scriptReplacesNoFunctionThatItsTableDoesNotCall(String role) throws Exception {
+    sql(OTHER, "CREATE FUNCTION shedlock_takes_lease() RETURNS trigger" + TRAP
+        + " CREATE TABLE other (); CREATE TRIGGER takes_lease BEFORE INSERT ON other" + CALL);
+    assertEquals("42723", sqlState(() -> begin(role)));
   }
 
   /** Migrates, and locks the task as the role app, whose privileges the table's owner lacks. */
