@@ -4,6 +4,8 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
+import java.time.Period;
+import java.time.ZoneId;
 import java.util.List;
 import java.util.concurrent.locks.Lock;
 import javax.sql.DataSource;
@@ -26,6 +28,13 @@ public final class Recipes {
     } finally {
       lock.unlock();
     }
+  }
+
+  /** Runs a job once a day. The wait keeps an outage from losing that day's run. */
+  public static boolean runDaily(Leases leases, Leases.Work<?> report) throws Exception {
+    Leases.Options daily = new Leases.Options(Duration.ofSeconds(30))
+        .oncePer(Period.ofDays(1)).zone(ZoneId.of("Europe/Berlin")).waitFor(Duration.ofHours(1));
+    return leases.run("nightly-report", daily, report);
   }
 
   /** Writes in a transaction that commits before another process gets the lease, or fails. */

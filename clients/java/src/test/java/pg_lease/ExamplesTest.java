@@ -26,8 +26,18 @@ final class ExamplesTest extends Fixture {
   @Test
   void reportRunsUnlessAnotherProcessDoesIt() throws Exception {
     assertEquals("page 1\npage 2\npage 3\n", output(java(CLASS_PATH, "Report", URL)));
-    leases.acquire("nightly-report", TTL);
+    leases.acquire("report", TTL);
     assertEquals("another process does the job\n", output(java(CLASS_PATH, "Report", URL)));
+  }
+
+  @Test
+  void dailyJobWaitsForItsLease() throws Exception {
+    Lease other = leases.acquire("nightly-report", TTL);
+    final Future<Boolean> hasRun = Background.start(() -> Recipes.runDaily(leases, Lease::check));
+    awaitWaiters(1);
+    other.release();
+    assertTrue(hasRun.get());
+    assertEquals(true, sql("SELECT period = '1 day' FROM lease_runs WHERE name ~ '^nightly'"));
   }
 
   @Test
@@ -40,7 +50,7 @@ final class ExamplesTest extends Fixture {
   @Test
   void reactiveJobFinishesWhileItsLeaseIsHeld() throws Exception {
     AtomicReference<Object> lastState = new AtomicReference<>();
-    Mono<Object> report = Mono.fromCallable(() -> state("nightly-report"))
+    Mono<Object> report = Mono.fromCallable(() -> state("report"))
         .delaySubscription(Duration.ofMillis(50)).doOnNext(lastState::set);
     assertTrue(ReactiveRecipes.runReport(leases, report));
     assertEquals("held", lastState.get());
