@@ -49,6 +49,7 @@ my %scenarios = (
 		my ($s) = @_;
 		$s->relay;
 		my @machines = map { $s->jobs } 1, 2;
+		$_->runs('done', 'first') for @machines;    # A JVM's first call can take longer than a period of the job.
 		my $end = $s->fail_over;
 		my $key = sub { $s->sql(q{SELECT lease_period('4 s')}) };
 		for my $id (qw(earlier later))
