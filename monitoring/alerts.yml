@@ -1,10 +1,11 @@
 # Prometheus alert rules for the metrics of queries.yml. alerts_test.yml shows when each alert fires.
-# Adjust the limits to your jobs.
+# Adjust the limits to your jobs, for example if they may wait for hours, or if one stops overnight.
 groups:
   - name: lease
     rules:
       # These two alerts need the names of your leases: see "Monitoring" in doc/operations.md.
-      # Without any metrics they stay silent, and LeaseFiguresMissing fires.
+      # Without any metrics they stay silent, and LeaseFiguresMissing fires. If several databases use a name, they fire
+      # only when all are affected. If one of several exporters stops, they fire for its leases.
       - alert: LeaseLeaderMissing
         expr: (lease_leader unless on (name) lease_held == 1) and on () lease_activity_sessions
         for: 2m
@@ -24,7 +25,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No process has completed the job {{ $labels.name }} in the last {{ $value | humanizeDuration }}"
-          description: "Check the output of leasectl runs, the scheduler and the job's log. If a purge deletes the lease between two runs, raise its --older-than."
+          description: "Check the output of leasectl runs, the scheduler and the job's log. If a purge deletes the lease between two runs, raise its --older-than. If the job has stopped recording runs, purge them with --include-last."
 
       - alert: LeaseRunLong
         expr: lease_run_overdue == 1
@@ -46,7 +47,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The lease {{ $labels.name }} expired, and no process has acquired it since"
-          description: "The last holder died or did not renew the lease. Check whether its job is still running, and restart it if not."
+          description: "The last holder died or did not renew the lease. Check whether its job is still running, and restart it if not. If it finished normally, make it release its lease. If it is retired, clear the lease with leasectl run NAME true."
 
       - alert: LeaseMarginSmall
         expr: lease_renewal_margin_seconds < lease_renewal_ttl_seconds / 3
@@ -60,7 +61,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A session has waited {{ $value | humanizeDuration }} for a lease"
-          description: "Find the session and the lease with leasectl waiters, and the holder with leasectl ls."
+          description: "Find the lease with leasectl waiters, and the holder with leasectl ls. A waiter without a PID polls. Raise this limit if your machines wait for a job that takes longer."
 
       - alert: LeaseFenceLong
         expr: lease_activity_longest_seconds{kind="fence"} > 60

@@ -73,7 +73,7 @@ tests:
           - exp_labels: {severity: critical, name: job}
             exp_annotations:
               summary: No process has completed the job job in the last 1d 2h 0m 0s
-              description: Check the output of leasectl runs, the scheduler and the job's log. If a purge deletes the lease between two runs, raise its --older-than.
+              description: Check the output of leasectl runs, the scheduler and the job's log. If a purge deletes the lease between two runs, raise its --older-than. If the job has stopped recording runs, purge them with --include-last.
 
   - name: a job that takes its lease but always fails is missed, and a job that succeeds is not
     interval: 1m
@@ -132,7 +132,7 @@ tests:
           - exp_labels: {severity: critical, name: job}
             exp_annotations:
               summary: The lease job expired, and no process has acquired it since
-              description: The last holder died or did not renew the lease. Check whether its job is still running, and restart it if not.
+              description: The last holder died or did not renew the lease. Check whether its job is still running, and restart it if not. If it finished normally, make it release its lease. If it is retired, clear the lease with leasectl run NAME true.
 
   - name: late renewals, a long wait and open transactions
     interval: 1m
@@ -156,7 +156,7 @@ tests:
           - exp_labels: {severity: warning, kind: acquire}
             exp_annotations:
               summary: A session has waited 15m 1s for a lease
-              description: Find the session and the lease with leasectl waiters, and the holder with leasectl ls.
+              description: Find the lease with leasectl waiters, and the holder with leasectl ls. A waiter without a PID polls. Raise this limit if your machines wait for a job that takes longer.
       - eval_time: 1m
         alertname: LeaseFenceLong
         exp_alerts:

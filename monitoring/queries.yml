@@ -19,7 +19,7 @@ lease:
     - name: {usage: LABEL, description: "Name of the lease"}
     - held: {usage: GAUGE, description: "1 if an owner holds the lease, else 0"}
     - expired: {usage: GAUGE, description: "1 if the lease has expired and nobody has acquired it since, else 0"}
-    - waiters: {usage: GAUGE, description: "Number of sessions in the queue"}
+    - waiters: {usage: GAUGE, description: "Number of waiters in the queue, including those that poll"}
     - acquired_total: {usage: COUNTER, description: "Number of acquisitions"}
     - lost_total: {usage: COUNTER, description: "Number of acquisitions that followed an expiry"}
     - acquired_timestamp_seconds: {usage: GAUGE, description: "Time of the last grant, in seconds since 1970"}
@@ -49,7 +49,7 @@ lease_activity:
      GROUP BY kind
   metrics:
     - kind: {usage: LABEL, description: "acquire, watch, fence or busy, as in the view lease_waiters"}
-    - sessions: {usage: GAUGE, description: "Number of sessions of this kind"}
+    - sessions: {usage: GAUGE, description: "Number of sessions of this kind, including waiters that poll"}
     - longest_seconds: {usage: GAUGE, description: "Duration of the longest wait or open transaction of this kind, or 0. For a prepared transaction: age of the oldest one in the database"}
 
 lease_recovery:

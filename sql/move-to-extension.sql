@@ -1,4 +1,14 @@
 -- Replaces the hosted script by the extension, and keeps leases and tokens. Run it with psql -f, as a superuser.
+--
+-- - The server needs the extension's files. To change servers too, first dump and restore the database in its hosted form.
+-- - You must trust the owner of the hosted objects, because this script calls functions that it can modify.
+-- - A move is one transaction. It keeps leases, tokens, notes, runs, fence triggers and privileges other than TRIGGER and
+--   REFERENCES. It drops any indexes that you have added, and your objects that depend on lease_internal.
+-- - Calls that are running or waiting fail, so pick a quiet time.
+-- - It is refused during a recovery period, while a fence is open, if your objects depend on the lease functions or tables,
+--   or if a lease is held and more than 20,000 runs are stored.
+-- - The settings that you have changed become database settings for new sessions, and the previous owner keeps its
+--   privileges on the tables.
 \ir move/begin.sql
 
 DO $$ BEGIN

@@ -1,4 +1,5 @@
 -- Removes what lease-hosted.sql has created, and all leases: psql -f remove-hosted.sql
+-- It calls functions that the owner of the hosted objects can modify, so run it only if you trust that role.
 \set ON_ERROR_STOP on
 \set QUIET on
 BEGIN;

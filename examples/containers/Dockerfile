@@ -3,8 +3,18 @@
 #   docker build -f examples/containers/Dockerfile -t leasectl --target leasectl .
 #   docker build -f examples/containers/Dockerfile -t postgres-lease:alpine --target alpine .
 #   docker build -f examples/containers/Dockerfile -t lease-volume --target volume .
+#
+# --build-arg POSTGRES=18 selects another version of the server.
+#
+# The server's first start creates the extension, in /docker-entrypoint-initdb.d/lease.sql. That is too late for scripts
+# that sort earlier, such as 01-schema.sql. With an existing data volume, run CREATE EXTENSION lease yourself.
+#
+# To mount the image volume, add its share to extension_control_path, and its lib to dynamic_library_path. With
+# CloudNativePG, push it, and list it in spec.postgresql.extensions with name: lease and its image.reference. Build it for
+# the server's CPU and VOLUME_FOR.
 ARG POSTGRES=17
 # An existing data volume needs the Debian release that created it, because collations differ between releases.
+# Today's postgres:17 needs --build-arg DEBIAN=trixie.
 ARG DEBIAN=bookworm
 # The version and the Debian release of the server that mounts the image volume, such as 18.1-trixie
 ARG VOLUME_FOR=18-trixie

@@ -1,3 +1,4 @@
+-- For the receiving database. The lease's row stays locked until the commit, so later holders wait.
 CREATE TABLE highest_token (lease text PRIMARY KEY, token bigint NOT NULL);
 
 CREATE FUNCTION admit(lease text, token bigint) RETURNS void LANGUAGE plpgsql AS $$

@@ -1,4 +1,6 @@
 # put FILE TOKEN: writes standard input to FILE, unless a larger token has written before.
+# The file system must support flock. The token is stored first, so a crash leaves the old content, but never lets a smaller
+# token write again.
 put() (
     exec 9>>"$1.lock"
     flock 9

@@ -1,3 +1,4 @@
+-- Each comment names the old call that the statement below it replaces. With the hosted script, let a library renew.
 -- SELECT pg_try_advisory_lock(42)
 SELECT lease_try('report', 'node-a', '30 s');
 -- SELECT pg_advisory_lock(42)

@@ -5,6 +5,6 @@ groups:
       - record: lease_leader                  # a process must always hold this lease
         expr: 1
         labels: {name: scheduler}
-      - record: lease_job_interval_seconds    # this job must succeed at least every 26 hours
+      - record: lease_job_interval_seconds    # this job must succeed at least every 26 hours, as the longest day has 25
         expr: 26 * 3600
         labels: {name: nightly-report}

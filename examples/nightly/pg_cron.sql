@@ -1,3 +1,4 @@
+-- Nothing renews this lease, so choose a TTL longer than the report takes.
 CREATE PROCEDURE nightly_report() LANGUAGE plpgsql AS $$
 DECLARE
     owner text := 'pg_cron:' || gen_random_uuid();

@@ -1,3 +1,5 @@
+# Creates a role and a database, and accepts connections from the server's own subnet. If your machines are elsewhere,
+# replace samenet with their address range. client_connection_check_interval cancels the query of a job that was killed.
 sudo -u postgres createuser --pwprompt reporter
 sudo -u postgres createdb jobs
 sudo -u postgres psql -d jobs -c 'CREATE EXTENSION lease'

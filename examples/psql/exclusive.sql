@@ -1,4 +1,5 @@
 -- exclusive.sql, run as: psql -X -f exclusive.sql
+-- It needs SELECT on leases. If the connection breaks while it sleeps, it fails, so let your scheduler retry it.
 \set ON_ERROR_STOP on
 \set name 'nightly-report'
 \set host `hostname`

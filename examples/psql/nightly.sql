@@ -1,4 +1,7 @@
 -- nightly.sql, run as: psql -X -f nightly.sql
+-- Runs your report.sql once a day, which must not commit. If it fails, this script rolls it back, records the failure, and
+-- exits with 3. Nothing renews the lease, so choose a TTL longer than the report takes, or attach the lease.
+-- If the connection breaks while the script sleeps after a failover, it fails, so let your scheduler retry it.
 \set ON_ERROR_STOP on
 \set host `hostname`
 SELECT :'host' || ':' || gen_random_uuid() AS owner \gset

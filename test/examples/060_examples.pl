@@ -81,6 +81,21 @@ is(scalar @waiting, 3, 'waiting: three calls that may wait');
 like($waiting[0], qr/^\d{16}$/, 'a token');
 is("@waiting[1, 2]", "$waiting[0] $waiting[0]", 'which is still live in the second, and is another one for the third');
 
+subtest 'poll.sh keeps a place until it gets the lease' => sub {
+	local @ENV{qw(PGHOST PGPORT PGDATABASE OWNER)} = ($node->host, $node->port, 'postgres', "it's me");
+	runs(q{SELECT 1 / lease_try('report', 'holder', '1 h')::int});
+	my $script = IPC::Run::start([ 'sh', '-c', examples('first/poll.sh') ], '>', \my $token);
+	ok($node->poll_query_until('postgres', q{SELECT waiters = 1 FROM leases WHERE name = 'report'}), 'it is in the queue');
+	runs(q{SELECT lease_release('report', 'holder')});
+	ok($script->finish, 'it succeeds');
+	is($token, runs(q{SELECT lease_token('report', 'it''s me')}) . "\n", 'and prints its token');
+
+	local $ENV{OWNER} = 'too late';
+	IPC::Run::run([ 'sh', '-c', examples('first/poll.sh') =~ s/seq 100/seq 2/r ]);
+	is($? >> 8, 75, 'it exits with 75 if the lease stays held');
+	is(runs(q{SELECT waiters, lease_break(name) FROM leases WHERE name = 'report'}), '0|t', 'and leaves the queue');
+};
+
 # Rights, of both pages
 runs($_) for examples('setup/takers.sql', 'setup/operators.sql');
 sub as_reporter

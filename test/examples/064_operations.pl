@@ -83,7 +83,7 @@ cause_is('a finished job without runs', qr/has started/);
 my $run = q{SELECT lease_run_finish('nightly-report', lease_try_once('nightly-report', 'node-a', '1 h', '%s', attempts => 2), %s); } . $release;
 $job->must(sprintf $run, 'yesterday', 'true');
 next_day();
-cause_is('cron has not started the job today', qr/No process has tried/);
+cause_is('cron has not started the job today', qr/No process has acquired it since/);
 $job->must(sprintf $run, 'today', 'false');
 cause_is('a failed run with an attempt left', qr/has started/);
 $job->must(sprintf $run, 'today', 'false');
@@ -119,7 +119,7 @@ hangs($fence, $release, 'advisory', 1);
 hangs("BEGIN; $renew", $renew, 'transactionid', 1);
 hangs('BEGIN; LOCK dist_lock', $renew, 'relation', 1);
 
-my ($clear_alert) = $page =~ /^\| `LeaseExpired` .*`leasectl (.*?)`/m;
+my ($clear_alert) = text_of('monitoring/alerts.yml') =~ /clear the lease with leasectl (.*?)\./;
 $job->must(q{SELECT lease_try('NAME', 'node-a', '1 us')});
 Lease::Ctl::run($node, split ' ', $clear_alert);
 is($look->must(q{SELECT state FROM leases WHERE name = 'NAME'}), 'free', 'the remedy for LeaseExpired frees a lease that has just expired');

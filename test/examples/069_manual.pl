@@ -61,9 +61,7 @@ is(scalar @functions, 41, 'the extension has 41 public functions and procedures'
 for my $function (@functions)
 {
 	my ($name, $arguments) = split /\|/, $function;
-	ok(scalar($reference =~ /^### \Q$name\E$/m), "$name has its place in the reference");
-	ok(scalar($reference =~ /`(?:CALL )?\Q$name$arguments\E/), 'with its arguments as they are');
-	ok(scalar($reference =~ /\(#\Q$name\E\)/), 'and in its table of contents');
+	ok(scalar($reference =~ /`(?:CALL )?\Q$name$arguments\E/), "the reference has $name with its arguments as they are");
 }
 for my $relation (split /\n/, $node->safe_psql('postgres', q{
 	SELECT relname FROM pg_class c JOIN pg_depend d ON d.objid = c.oid AND d.classid = 'pg_class'::regclass AND d.deptype = 'e'

@@ -1,4 +1,4 @@
-# No job is skipped or repeated in silence, and the answers of doc/faq.md on steering a job hold. The test sets the
+# No job is skipped or repeated in silence, and the answers of doc/jobs.md on steering a job hold. The test sets the
 # server's clock.
 use strict;
 use warnings;
@@ -77,7 +77,7 @@ is(job_at('2041-06-03 12:00', 'report --once 2041-06-02T03:00:00 --attempts 9'),
 leasectl(qw(purge report --older-than 0));
 is(job_at('2041-06-03 13:00', $report), '0||', 'a purge after that does not repeat the current period');
 sql(q{SELECT lease_try('report', 'still running', '1 h')});
-my $pause = Lease::Ctl::start($node, split ' ', (text_of('doc/faq.md') =~ /^\| Pause it\. \| `leasectl (.*?)`/m)[0]);
+my $pause = Lease::Ctl::start($node, split ' ', (text_of('doc/jobs.md') =~ /^\| Pause it\. \| `leasectl (.*?)`/m)[0]);
 $node->poll_query_until('postgres', q{SELECT waiters = 1 FROM leases WHERE name = 'report'}) or BAIL_OUT($pause->err);
 sql(q{SELECT lease_release('report', 'still running')});
 is($pause->status, 0, 'FAQ: a pause waits for a running job');
