@@ -272,6 +272,10 @@ sql("SET allow_system_table_mods = on; CREATE OR REPLACE VIEW pg_catalog.pg_prep
 is_deeply([ sort $out =~ /^warning +fences +(.*?: the prepared transaction '.*?', open since \d).*; finish it with COMMIT PREPARED or ROLLBACK PREPARED$/mg ],
 	[ sort map { named($_->[0]) . qq{: the prepared transaction '$_->[1]', open since 2} } [ 'also prepared', 'gid of also prepared' ], [ 'granted', 'grant' ], [ 'prepared', 'gid of prepared' ] ],
 	'doctor: names prepared transactions');
+my $polls = Lease::Node::pgbench_start($node, '-R 10', q{SELECT lease_poll('prepared', 'next', '1 hour')});
+$node->poll_query_until('postgres', q{SELECT waiters = 1 FROM leases WHERE name = 'prepared'}) or die 'nobody polls';
+doctor('warning', 'fences +' . named('prepared') . q{: the prepared transaction 'gid of prepared', .* has fenced the lease}, 'a waiter that polls is no prepared transaction');
+Lease::Node::pgbench_stop($polls, 'the polls succeed');
 sql("ROLLBACK PREPARED '$_'") for 'gid of prepared', 'gid of also prepared', 'grant';
 is((leasectl('doctor', '-h', "$dir/nowhere"))[0], 69, 'doctor: no server, status 69');
 

@@ -54,8 +54,7 @@ sql("SELECT lease_release('$_', 'other')") for keys %stalled;
 $healthy{role} = waiter('role', $proxy->{port}, PGUSER => 'member');
 $healthy{untracked} = waiter('untracked', $proxy->{port}, PGOPTIONS => '-c track_activities=off');
 
-# Two runs wait behind a pooler whose connections to the server become silent. The server has ended the
-# session of one run, and grants the lease to the session of the other.
+# Two runs poll through a pooler whose connections to the server become silent. The lease of one becomes free meanwhile.
 my $has_pooler = grep { -x "$_/pgbouncer" } split /:/, $ENV{PATH};
 my ($nat, $nat_port) = Lease::Relay::start($node);
 my ($pooler, %pooled, $full_pooler, $unchecked, $occupant);
@@ -70,7 +69,7 @@ if ($has_pooler)
 		$node->poll_query_until('postgres', "SELECT count(*) = 1 FROM lease_waiters WHERE name = '$name'");
 	}
 	kill USR2 => $nat;
-	sql(q{SELECT pg_terminate_backend(pid) FROM lease_waiters WHERE name = 'forgotten'});
+	$node->poll_query_until('postgres', q{SELECT count(*) = 0 FROM lease_waiters WHERE name IN ('forgotten', 'unheard')}) or die 'the polls go on';
 	sql(q{SELECT lease_release('unheard', 'other')});
 
 	# Another client takes the only server connection of this waiter's pooler, so its check times out.
@@ -116,7 +115,7 @@ SKIP:
 {
 	skip 'pgbouncer is not installed', 8 if !$has_pooler;
 	ok($node->poll_query_until('postgres', q{SELECT count(*) = 1 FROM lease_waiters WHERE name = 'forgotten'}),
-		'behind a pooler: a run whose session is lost waits in a new one');
+		'behind a pooler: a run whose poll is lost continues on a new connection');
 	sql(q{SELECT lease_release('forgotten', 'other')});
 	for my $name (sort keys %pooled)
 	{

@@ -4,8 +4,10 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
+use Lease::Clients;
 use Lease::Ctl;
 use Lease::Node;
+use Lease::Pooler;
 use Lease::Session;
 use Test::More;
 
@@ -82,14 +84,27 @@ sub hand_over
 	return $successor;
 }
 
+my $pooler = Lease::Clients::works('pgbouncer', '--version') && Lease::Pooler->start($node, transaction => 2);
+my @pooled = $pooler ? ('-d', 'transaction', '-p', $pooler->port) : ();
+
 # The failure also rolls back the acceptance of a hand-over, without which the lease lasts only 10 seconds.
-for my $case ([qw(IMMEDIATE passed)], [qw(IMMEDIATE passed_owned --owner me)], [qw(DEFERRED passed_committing --owner me)])
+for my $case ([qw(IMMEDIATE passed)], [qw(IMMEDIATE passed_owned --owner me)], [qw(DEFERRED passed_committing --owner me)],
+	$pooler ? ([ qw(IMMEDIATE polled), @pooled ], [ qw(IMMEDIATE polled_owned --owner me), @pooled ]) : ())
 {
 	my ($timing, @arguments) = @$case;
 	fail_inserts('dist_lock_note', 3, $timing);
 	my $successor = hand_over(@arguments);
 	is($successor->status, 0, "run @arguments: a successor whose note fails runs its command");
 	is($successor->out, "x|2\n", 'it has the tenure that was handed over, its note and the whole TTL');
+}
+
+SKIP:
+{
+	skip 'pgbouncer is not installed', 1 if !$pooler;
+	my $turns = 'for i in 1 2 3 4 5; do leasectl run contended --wait 1min "$@" echo ran; done';
+	my @machines = map { Lease::Ctl::start_program($node, 'sh', '-c', $turns, 'sh', @pooled) } 1 .. 4;
+	is(join('', map { $_->status(120) . $_->out . $_->err } @machines), ('0' . "ran\n" x 5) x 4, 'runs that poll for one lease all get their turn');
+	$pooler->stop;
 }
 
 # If tokens are ahead of the clock, the hosted script issues the token of a rolled-back grant again.

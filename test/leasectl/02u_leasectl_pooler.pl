@@ -131,16 +131,6 @@ subtest 'the command of a leader' => sub {
 	stop(@standbys);
 };
 
-subtest 'a wait of several slices' => sub {
-	sql(q{SELECT lease_try('sliced', 'first', '1 h')});
-	my $offset = -s $node->logfile;
-	my $waiter = pooled(qw(run sliced --wait 5s true));
-	is($waiter->status . $waiter->err, 75, 'it times out silently');
-	cmp_ok($waiter->{took}, '>=', 5, 'after its whole time');
-	my @slices = slurp_file($node->logfile, $offset) =~ /\$1 = 'sliced'.*\$4 = '00:00:([\d.]+)'/g;
-	ok(@slices > 1 && !grep({ $_ > 2 } @slices), 'no statement waits for more than 2 s') or diag("@slices");
-};
-
 subtest 'long waits' => sub {
 	sql(q{SELECT lease_try('turn', 'first', '1 h')});
 	my $proxy = Lease::Relay->new($node);
@@ -151,11 +141,10 @@ subtest 'long waits' => sub {
 		push @waiters, Lease::Ctl::start($node, qw(run turn -d transaction --wait forever sh -c), "echo $position >>'$dir/order'", $routes[ $position % 2 ]);
 		await_waiters('turn', $position);
 	}
-	# Short statements would change the order only when they return, so the waiters have to outlast one.
-	$node->poll_query_until('transaction', q{SELECT max(since) < now() - interval '2.5 s' FROM lease_waiters WHERE name = 'turn'}) or die 'no wait is long';
+	is(sql(q{SELECT count(pid) FROM lease_waiters WHERE name = 'turn'}), 5, 'waiters with direct connections or a TCP proxy block');
 	sql(q{SELECT lease_release('turn', 'first')});
 	$_->status for @waiters;
-	is(slurp_file("$dir/order"), "1\n2\n3\n4\n5\n", 'waiters with direct connections or a TCP proxy are served in order');
+	is(slurp_file("$dir/order"), "1\n2\n3\n4\n5\n", 'and are served in order');
 	$proxy->stop;
 
 	my $broken = pooled(qw(run broken --ttl 5s sh -c), 'echo on; exec sleep 999');
@@ -180,7 +169,7 @@ subtest 'long waits' => sub {
 	$long->status;
 	await_waiters('turn', 1);
 	sql(q{SELECT lease_release('turn', 'first')});
-	is($waiter->status, 0, 'leasectl joins the queue again, and gets the lease');
+	is($waiter->status, 0, 'leasectl has kept waiting, and gets the lease');
 };
 
 my $refused = pooled(qw(run refused --ttl 5s sh -c), 'echo on; exec sleep 999');

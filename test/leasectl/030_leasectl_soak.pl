@@ -1,17 +1,21 @@
 # Machines with leasectl of the previous release and the current one do the same job once in each second, and a second
-# job with --within. Meanwhile purges run, leasectl is paused and killed, and the server crashes. MINUTES sets the
-# duration, and SEED repeats the choice of the faults.
+# job with --within. Some connect through a pooler, where the current release polls. Meanwhile purges run, leasectl is
+# paused and killed, and the server crashes. MINUTES sets the duration, and SEED repeats the choice of the faults.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
+use Lease::Clients;
 use Lease::Ctl;
 use Lease::Node;
+use Lease::Pooler;
 use Lease::Releases qw(build_leasectl_of need_sources previous_release);
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(sleep time);
+
+plan skip_all => 'pgbouncer is not installed' if !Lease::Clients::works('pgbouncer', '--version');
 
 my $seed = $ENV{SEED} // 1;
 srand $seed;
@@ -29,11 +33,15 @@ sql(q{CREATE TABLE purged AS SELECT *, now() AS purged_at FROM dist_lock_run;
       CREATE TRIGGER keep_purged AFTER DELETE ON dist_lock_run FOR EACH ROW EXECUTE FUNCTION keep_purged();
       CREATE VIEW run AS SELECT *, timestamptz 'infinity' AS purged_at FROM dist_lock_run UNION ALL TABLE purged});
 
+my $pooler = Lease::Pooler->start($node, transaction => 3, settings => 'server_login_retry = 1');
+my @pooled = ('-d', 'transaction', '-p', $pooler->port);
 my @job = qw(--once-per 1s --attempts 3 --ttl 1s --wait 1s --retry-after 100ms --timeout 500ms);
 my @machines = (
 	(map { { name => 'plain', version => $_, options => \@job } } @versions, @versions),
-	(map { { name => 'within', version => $_, options => [ @job, qw(--within 900ms) ] } } @versions));
-my ($purge, @exits);
+	(map { { name => 'plain', version => $_, options => [ @job, @pooled ] } } @versions, 'current'),
+	(map { { name => 'within', version => $_, options => [ @job, qw(--within 900ms) ] } } @versions),
+	{ name => 'within', version => 'current', options => [ @job, qw(--within 900ms), @pooled ] });
+my ($purge, @exits, $has_polled);
 
 sub environment_of
 {
@@ -68,6 +76,7 @@ sub keep_busy
 			note_exit($machine->{run});
 			start_machine($machine);
 		}
+		$has_polled ||= sql(q{SELECT count(*) FROM lease_waiters WHERE kind = 'acquire' AND pid IS NULL});
 	}
 	return;
 }
@@ -89,9 +98,10 @@ sub disturb
 start_machine($_) for @machines;
 my $end = time + 60 * ($ENV{MINUTES} // 0);
 my $has_seen_all = q{SELECT count(DISTINCT name) FILTER (WHERE succeeded) = 2 AND bool_or(attempt > 1) AND bool_or(isfinite(purged_at)) FROM run};
-for (my $round = 1; $round <= 5 || time < $end || sql($has_seen_all) ne 't'; $round++) { disturb($round) }
+for (my $round = 1; $round <= 5 || !$has_polled || time < $end || sql($has_seen_all) ne 't'; $round++) { disturb($round) }
 note_exit($_->{run}) for @machines;
 $purge->status;
+$pooler->stop;
 
 sql("CREATE TABLE start (token bigint, version text); COPY start FROM '$dir/starts'; CREATE INDEX ON purged (name, key); ANALYZE");
 diag("seed $seed: " . sql(q{SELECT format('%s runs, %s retries, %s succeeded, %s lost, %s purged', count(*),

@@ -56,6 +56,12 @@ my %both = (PGHOST => "$host,$host", PGPORT => join ',', start_pgpool(), start_p
 is(join('|', Lease::Ctl::run($primary, qw(run job), split(' '), qw(echo ran), \%both)), "0|ran\n|", "run $_")
   for '', '--once k', '--wait 1min', '--owner me', '--also other', '--note n';
 
+$primary->safe_psql('postgres', q{SELECT lease_try('job', 'other', '1 h')});
+my $waiter = Lease::Ctl::start($primary, qw(run job --wait 1min true), \%both);
+$primary->poll_query_until('postgres', q{SELECT max(since) < now() - interval '1 s' FROM lease_waiters}) or die $waiter->err;
+$primary->safe_psql('postgres', q{SELECT lease_release('job', 'other')});
+is($waiter->status . $waiter->err, 0, 'a wait stays on the primary');
+
 my $job = Lease::Ctl::start($primary, qw(run job --ttl 1min), Lease::Ctl::until_file($primary->basedir . '/end'), \%both);
 $job->prints(qr/^on$/) or die $job->err;
 $pgpools[0]->signal('INT');

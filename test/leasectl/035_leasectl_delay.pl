@@ -5,8 +5,10 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../harness/lib";
 
+use Lease::Clients;
 use Lease::Ctl;
 use Lease::Node;
+use Lease::Pooler;
 use Lease::Queue qw(eventually);
 use Lease::Relay;
 use Lease::Session;
@@ -68,6 +70,17 @@ for my $form (@forms)
 	{
 		my $run = start($form, "limited --wait 100ms $options");
 		like(outcome($run) . $run->err, qr/\A69leasectl: lease "limited" was not acquired: $reason\n\z/, "$form: a wait that ends in the period fails [$options]");
+	}
+  SKIP:
+	{
+		skip 'pgbouncer is not installed', 2 if !Lease::Clients::works('pgbouncer', '--version');
+		my $pooler = Lease::Pooler->start($node, transaction => 1, database => $form);
+		for my $options ('', '--also other')
+		{
+			my $run = start($form, "limited --wait 300ms $options -d transaction -p " . $pooler->port);
+			like(outcome($run) . $run->err, qr/\A69leasectl: lease "limited" was not acquired: $reason\n\z/, "$form: so does one that polls [$options]");
+		}
+		$pooler->stop;
 	}
 	my $stopped = delay('stopped', $form, 'stopped --once k');
 	ok(eventually($look{$form}, q{SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'machine stopped'}), "$form: a delayed job has no connection");

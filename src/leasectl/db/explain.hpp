@@ -18,7 +18,7 @@ std::optional<std::string> find_recovery_period(Session &session);
 void suggest_grants(Session &session, const std::string &objects);
 
 // What a role needs to read a view.
-inline const std::string objects_of_leases = "leases,lease_activity";
+inline const std::string objects_of_leases = "leases,lease_activity,dist_lock_places";
 inline const std::string objects_of_runs = "lease_runs,leases,dist_lock_require";
 
 } // namespace leasectl

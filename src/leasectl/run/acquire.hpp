@@ -5,6 +5,7 @@
 
 #include "leasectl/run/attempt.hpp"
 #include "leasectl/run/delay.hpp"
+#include "leasectl/run/place.hpp"
 #include "leasectl/run/requests.hpp"
 
 namespace leasectl {
@@ -16,7 +17,7 @@ public:
     // Returns when the command may start. Otherwise throws Failure, whose status is exit_ok for a
     // key that has succeeded. The caller must then call release_leases().
     void run();
-    void release_leases(); // releases the leases if leasectl may hold them
+    void release_leases(); // releases the leases if leasectl may hold them, and gives up its place
 
     const Tenure &tenure() const { return tenure_; }
     bool was_delayed() const { return delay_.has_begun(); }
@@ -29,11 +30,12 @@ private:
     KeyState check_key();
     std::optional<Response> acquire_leases();
     Usec time_to_wait() const;
-    void end_note_transaction();
+    void continue_wait(const Response &refusal);
     void handle_doubt(const Response &failure);
     void settle_shared_tenure();
     std::optional<Response> resume_tenure();
     Response request_grant(Usec left);
+    Statement call_to_acquire(Usec wait) const;
     Response request_note();
     void handle_refusal(const Response &refusal);
     bool start_run();
@@ -50,6 +52,7 @@ private:
     Requests requests_;
     Delay delay_;
     Tenure tenure_;
+    Place place_;
     Value doubt_;                   // the error of a lost attempt that may cause the next refusal
     bool may_be_held_ = false;      // also true while an attempt is in doubt
     bool may_have_started_ = false; // the server has recorded a start, or its response was lost

@@ -32,7 +32,7 @@ public:
     // comes within the cancel timeout. Otherwise it counts as lost.
     Response exec(const Statement &statement);
     Response exec(const Statement &statement, Usec timeout);
-    // Does the same for a statement that waits for a lease until the end of the wait.
+    // Does the same for an attempt whose response may take until the end of the wait.
     Response exec_blocking(Statement statement);
     Usec sent_at() const { return sent_at_; } // when the last statement was sent
 
@@ -44,6 +44,10 @@ public:
     // Unrelated leases can cause that failure, so the caller retries even after the wait has ended.
     bool back_off(const Response &response);
 
+    // Call this after an attempt of a wait has worked, so that the failures of a long wait do not
+    // add up to ever longer delays.
+    void forget_failures();
+
     void pause_until(Usec end);
     void disconnect_until(Usec end); // pauses without a connection
 
@@ -53,6 +57,7 @@ public:
 
 private:
     void open(Usec deadline);
+    void end_outage();
     void note_loss();
     void handle_signals();
     void sleep_until(Usec time);

@@ -1,6 +1,7 @@
 #include "leasectl/run/tenure.hpp"
 
 #include "leasectl/db/arguments.hpp"
+#include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 
 #include <algorithm>
@@ -17,6 +18,11 @@ std::string Tenure::label() const {
     for (const std::string &name : names)
         label += (label.empty() ? "" : ", ") + quoted(name);
     return label;
+}
+
+std::vector<Value> attempt_parameters(const Tenure &tenure) {
+    return {tenure.is_multi() ? array_literal(tenure.names) : tenure.names.front(), tenure.owner,
+            interval_literal(tenure.ttl)};
 }
 
 std::string for_each_lease(const std::string &call) {

@@ -60,7 +60,7 @@ const std::vector<Syntax> subcommands = {
      {json, watch, {"limit", 0, "NUMBER", "number of runs to list, 0 for all (default: 100)"}},
      "report --limit 7"},
     {"ls", {any_lease}, "list leases and their holders", {json, watch}, "--watch 2s"},
-    {"waiters", {any_lease}, "list waiting and active sessions", {json, watch}, "report"},
+    {"waiters", {any_lease}, "list waiters and active sessions", {json, watch}, "report"},
     {"watch",
      {lease},
      "print each change of holder",
