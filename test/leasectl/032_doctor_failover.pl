@@ -32,7 +32,7 @@ sub neglect
 }
 
 $node->safe_psql($_, q{SELECT lease_try('long', 'me', '10 min'), lease_try('longer', 'me', '1 h')}) for qw(extension hosted);
-is(findings($_), "0\nok: no standby", "$_: without a standby, a long TTL is fine") for qw(extension hosted);
+is(findings($_), "0\nok: no standby (clients of logical replication do not count)", "$_: without a standby, a long TTL is fine") for qw(extension hosted);
 
 my $standby = Lease::Node::standby_of($node, 'standby');
 my ($grant) = findings('hosted') =~ /^hint: .*needless recovery period.*: (GRANT pg_read_all_stats TO tenant)$/m;
@@ -86,7 +86,7 @@ $node->safe_psql('hosted', 'REVOKE EXECUTE ON FUNCTION pg_control_system FROM PU
 like(findings('hosted'), qr/\A1\nwarning: this server is unprotected: it hides its timeline[^\n]*\z/, 'a hidden timeline is a warning');
 $standby->stop;
 $node->poll_query_until('postgres', 'SELECT count(*) = 0 FROM pg_stat_replication');
-like(findings('hosted'), qr/\A0\nok: no standby\nhint: this server is unprotected/, 'and a hint without a standby');
+like(findings('hosted'), qr/\A0\nok: no standby .*\nhint: this server is unprotected/, 'and a hint without a standby');
 
 Lease::Node::unhurt($node);
 $node->stop;

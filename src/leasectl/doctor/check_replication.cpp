@@ -59,7 +59,7 @@ void Examination::replication() {
         has_standby && (!waits_for_standby || (sees_states && row[0] != row[1]));
 
     if (!has_standby && !waits_for_standby)
-        ok(check, "no standby");
+        ok(check, "no standby (clients of logical replication do not count)");
     if (waits_for_standby)
         synchronous_standby(row[1] != "0", sees_states);
     const bool uses_failover_grace = failover_grace_ && failover_grace_->length > 0;
@@ -115,6 +115,8 @@ void Examination::asynchronous_standby(bool has_synchronous) {
         message += "; shorten the TTL";
         if (read_seconds(*row[1]) <= max_failover_grace)
             message += ", or " + how_to_set_period(*row[1]);
+        // A holder that renews learns of its loss in time, and a failover can choose the
+        // synchronous standby.
         is_renewed || has_synchronous ? hint(check, message) : warn(check, message);
     }
 }

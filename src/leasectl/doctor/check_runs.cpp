@@ -94,7 +94,9 @@ void Examination::runs() {
         client_.session().has_periods() ? probe(long_runs) : std::vector<Row>();
     warn_each("runs", lasting, nullptr);
     warn_each("runs", probe(last_runs(client_.session()) + failed_runs),
-              lasting.empty() ? "no job's last run has failed in the past 7 days" : nullptr);
+              lasting.empty() ? "no job's last run has failed or been lost in the last 7 days, and "
+                                "no job has been running for two periods and at least an hour"
+                              : nullptr);
 }
 
 void Examination::clock() {

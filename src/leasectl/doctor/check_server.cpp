@@ -166,10 +166,12 @@ void Examination::durability() {
     const auto setting = [this](const std::string &name) {
         return client_.query("SELECT pg_catalog.current_setting($1)", {name})[0][0];
     };
-    // Neon always runs without both settings, because its storage service makes commits durable.
-    const bool is_neon = setting("synchronous_standby_names") == "walproposer";
+    if (setting("synchronous_standby_names") == "walproposer") {
+        ok(check, "Neon's storage makes commits durable without fsync and full_page_writes");
+        return;
+    }
     for (const std::string name : {"fsync", "full_page_writes"}) {
-        if (is_neon || setting(name) == "on")
+        if (setting(name) == "on")
             continue;
         warn(check, name + " is off: after an operating system crash or power failure, two owners "
                            "may hold the same lease; turn it on in the server's configuration");

@@ -158,6 +158,7 @@ void close_all_but(int kept, int also) noexcept {
 [[noreturn]] void run_guard(int fd, int timer, Job &job, Deadline deadline, Usec grace) noexcept {
     setsid();
     // Otherwise pkill(1) with the name or the arguments of leasectl would kill the guard, too.
+    // pidof(1) with the path of leasectl still finds it.
     name_process(guard_name);
     std::strncpy(title, guard_name, title_size);
     sigset_t all;

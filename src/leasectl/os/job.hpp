@@ -11,6 +11,10 @@
 //
 // A search of /proc can take longer than the margin between KILL and the expiry. Functions with a
 // parameter `kill_at` therefore give up at that time, so that the caller can call kill_all().
+//
+// A search can miss a step that starts just as its script is terminated, so a script that starts
+// many steps per second should use timeout --foreground. Without a usable /proc, or with hidepid,
+// zombies that nobody reaps look alive, and delay the release by about twice --grace.
 #pragma once
 
 #include "leasectl/os/system.hpp"

@@ -44,6 +44,50 @@ run exits with the command's status (128+n if killed by signal n), or with:
  126  the command cannot be executed (127: it was not found)
 )";
 
+constexpr const char *runs_details =
+    R"(A run is running, succeeded, failed or lost. Like ls, runs drops columns and
+shortens values to fit a terminal, but not in a pipe.
+)";
+
+constexpr const char *ls_details =
+    R"(AGE is the time since the last acquisition. With --json, times are in ISO 8601,
+and intervals in seconds.
+)";
+
+constexpr const char *watch_details =
+    R"(watch reports a new note within 30 seconds. Changes that happen while the --exec
+command is running are reported as one.
+)";
+
+constexpr const char *hand_over_details =
+    R"(Stop OWNER's job first, and resume it only if hand-over exits with 1, which
+means that no waiter could accept. hand-over requires the privileges of the
+holder's role. If --to names a leasectl run, that run must be waiting already,
+or the lease stays blocked for its TTL.
+
+Under leasectl run, a hand-over that gets no response terminates the command.
+A hand-over uses an attempt, so raise --attempts with --once or --once-per. It
+transfers only one lease and ignores --keep, so with --also or --keep, let the
+command exit instead.
+)";
+
+constexpr const char *purge_details =
+    R"(With NAME, purge deletes only that job's runs. --prefix has no wildcards. The
+runs of a period that is not over yet always stay, and --include-last applies
+only if all of a job's runs are old enough.
+)";
+
+constexpr const char *doctor_details =
+    R"(doctor exits with 1 after a warning, but not after a hint. It reports a late
+renewal, an expired lease or a failed run for 7 days. If the server preloads
+lease, only a superuser sees invalid settings. doctor uses transactions, so it
+does not work through a pooler in statement mode.
+
+--conformance tests only the connected node, and reports each guarantee as ok,
+broken or skipped. A pooler must allow it nine server connections. It deletes
+its test leases afterwards, or says that it could not.
+)";
+
 } // namespace
 
 const std::vector<Syntax> subcommands = {
@@ -58,28 +102,41 @@ const std::vector<Syntax> subcommands = {
      {any_lease},
      "list the runs of jobs, newest first",
      {json, watch, {"limit", 0, "NUMBER", "number of runs to list, 0 for all (default: 100)"}},
-     "report --limit 7"},
-    {"ls", {any_lease}, "list leases and their holders", {json, watch}, "--watch 2s"},
+     "report --limit 7",
+     runs_details},
+    {"ls", {any_lease}, "list leases and their holders", {json, watch}, "--watch 2s", ls_details},
     {"waiters", {any_lease}, "list waiters and active sessions", {json, watch}, "report"},
     {"watch",
      {lease},
      "print each change of holder",
      {json, {"exec", 0, "COMMAND", "run this shell command on each change"}},
-     R"(leader --exec './follow "$LEASE_NOTE"')"},
+     R"(leader --exec './follow "$LEASE_NOTE"')",
+     watch_details},
     {"break", {lease}, "force a release (does not stop the job)", {}, "report"},
-    {"reopen", {lease}, "lift the block that --keep has set", {}, "report"},
+    {"reopen",
+     {lease},
+     "lift the block that --keep has set",
+     {},
+     "report",
+     "reopen requires the privileges of the role that last held the lease.\n"},
     {"hand-over",
      {lease, owner},
      "pass a lease to a successor",
      {{"to", 0, "OWNER", "the successor (default: the first waiter)"}},
      "leader node-a --to node-b",
-     "Stop OWNER's job first, and resume it only if hand-over exits with 1.\n"},
-    {"release-all", {owner}, "release all leases of an owner", {}, "node-a"},
+     hand_over_details},
+    {"release-all",
+     {owner},
+     "release all leases of an owner",
+     {},
+     "node-a",
+     "release-all requires the privileges of the holder's role.\n"},
     {"forget",
      {lease, {"[KEY]", nullptr}},
      "let a key run again (default: the newest)",
      {},
-     "report 2026-05-01T03:00:00"},
+     "report 2026-05-01T03:00:00",
+     "forget requires the privileges of the role that ran the key.\n"},
     {"purge",
      {any_lease},
      "delete idle leases and old runs",
@@ -87,14 +144,15 @@ const std::vector<Syntax> subcommands = {
       {"prefix", 0, "TEXT", "only names with this prefix, such as order-"},
       {"include-last", 0, nullptr, "also delete the last success of a retired job"}},
      "--older-than 30d",
-     "With NAME, purge deletes only that job's runs. --prefix has no wildcards.\n"},
+     purge_details},
     {"doctor",
      {},
      "check settings, privileges, leases and jobs",
      {json,
       {"conformance", 0, nullptr, "test the server's lease guarantees"},
       {"seed", 0, "NUMBER", "repeat the call order of an earlier --conformance"}},
-     "-h db.example.org -d jobs"}};
+     "-h db.example.org -d jobs",
+     doctor_details}};
 
 const std::vector<Option> common_options = {
     {"host", 'h', "HOST", "server host or socket directory"},
