@@ -82,7 +82,7 @@ func (c *connections) rebalance() {
 func (c *connections) switchToOwn() {
 	s, err := c.connect(context.Background(), request{began: now(), until: never, connectTimeout: connectTimeout})
 	if err == nil {
-		s.mustDiscard = c.source.watcher.noteRole(s.server.Role) // Another role could not renew the leases.
+		s.mustDiscard = c.source.watcher.noteRole(s.server.role) // Another role could not renew the leases.
 		c.put(s)
 	}
 }
@@ -95,7 +95,7 @@ func (c *connections) switchToBorrowed() {
 	if err != nil {
 		return
 	}
-	if s.identify(context.Background(), statementTimeout) != nil || c.source.watcher.noteRole(s.server.Role) {
+	if s.identify(context.Background(), statementTimeout) != nil || c.source.watcher.noteRole(s.server.role) {
 		s.end()
 		return
 	}

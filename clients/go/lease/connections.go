@@ -167,7 +167,7 @@ func (c *connections) with(ctx context.Context, req request, call func(*session)
 		err = s.prepare(ctx, statementTimeout)
 		if err == nil {
 			if c.first.CompareAndSwap(nil, s.server) && c.source.own != nil {
-				closeUnusedSessionsOf(s.server.Database)
+				closeUnusedSessionsOf(s.server.database)
 			}
 			err = call(s)
 		}

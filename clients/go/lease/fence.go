@@ -44,7 +44,7 @@ func passFence[Result any](ctx context.Context, l *Lease, execute func(context.C
 	if err := l.Err(); err != nil {
 		return err
 	}
-	statement = statement.in(l.server.Schema, false)
+	statement = statement.in(l.server.schema, false)
 	_, err := execute(ctx, statement.text, statement.values...)
 	if hasState(err, "LEASE") {
 		return l.loseAtFence(err)
@@ -60,7 +60,7 @@ func passFence[Result any](ctx context.Context, l *Lease, execute func(context.C
 func (l *Lease) loseAtFence(refusal error) error {
 	reason := oneLine(refusal)
 	if strings.Contains(serverText(refusal, "Detail"), "privileges") {
-		reason = fmt.Sprintf("it was acquired by role %q, but the transaction has another role: %s", l.server.Role, roleAdvice)
+		reason = fmt.Sprintf("it was acquired by role %q, but the transaction has another role: %s", l.server.role, roleAdvice)
 		if l.leases.source.own != nil && l.components == l.leases.components.Load() {
 			l.leases.switchRole()
 		}

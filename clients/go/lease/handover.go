@@ -72,7 +72,11 @@ func (l *Lease) loseUnlessHandedOver(reason string) {
 func (l *Lease) sendHandOver(ctx context.Context, db *sql.DB, successor string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.options.attemptTimeout())
 	defer cancel()
-	statement := l.handOverStatement(successor).in(l.server.Schema, false)
+	var next any
+	if successor != "" {
+		next = successor
+	}
+	statement := query(sqlHandOver, l.Name, l.Owner, next, digits(l.Token)).in(l.server.schema, false)
 	return await(ctx, func() (outcome string, err error) {
 		// A DB retries a statement on a broken connection, with lib/pq even after the commit, whereas a Conn does not.
 		// Only a harmless statement therefore goes through the DB, which makes it drop its broken idle connections.

@@ -18,7 +18,7 @@ func (s *source) openPreferringPrimary(ctx context.Context, timeout time.Duratio
 			return first, err
 		}
 		s.hasSeveralHosts.Store(true)
-		if isReadOnly, _ := first.execute(ctx, timeout, query("SHOW transaction_read_only")); isReadOnly == "off" {
+		if first.isWritable(ctx, timeout) {
 			return first, nil
 		}
 		first.end()
@@ -40,12 +40,14 @@ func (s *source) openUnlessStandby(ctx context.Context, timeout time.Duration) *
 	if err != nil {
 		return nil
 	}
-	if created.prepare(ctx, timeout) == nil {
-		_, _ = created.execute(ctx, timeout, writableStatement) // A standby's error marks the session as broken.
-	}
-	if created.isBroken {
+	if !created.isWritable(ctx, timeout) {
 		created.end()
 		return nil
 	}
 	return created
+}
+
+func (s *session) isWritable(ctx context.Context, timeout time.Duration) bool {
+	response, _ := s.execute(ctx, timeout, query(sqlIsWritable))
+	return response == "true"
 }

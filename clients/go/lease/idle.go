@@ -41,7 +41,7 @@ func closeUnusedSessionsOf(database string) {
 	connected.Range(func(key, _ any) bool {
 		ic := key.(*idleConnections)
 		ic.closeWhile(func(s *session) bool {
-			return ic.tenures.Load() == 0 && (s.server == nil || s.server.Database == database)
+			return ic.tenures.Load() == 0 && (s.server == nil || s.server.database == database)
 		})
 		return true
 	})

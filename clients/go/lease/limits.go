@@ -34,7 +34,7 @@ func (p *policy) ageOfLimit() instant { return now() - instant(p.checkedAt.Load(
 // count reads the limit, and counts the connections of all processes to decide whether it is tight.
 func (p *policy) count(ctx context.Context, s *session) error {
 	pool, kind := p.source.pool.stats(), noLimit
-	limit, err := queryCatalog(ctx, s, findLimit, unlimited)
+	limit, err := queryCatalog(ctx, s, query(sqlConnectionLimit), unlimited)
 	if err == nil && limit != unlimited {
 		kind, err = p.classify(ctx, s, limit, pool)
 	}
@@ -51,10 +51,10 @@ func (p *policy) count(ctx context.Context, s *session) error {
 // The count cannot see the connections that idle processes are about to open, and a refused connection fails a request.
 // While the pool is not fully connected, a limit that four such pools would fill is therefore tight too.
 func (p *policy) classify(ctx context.Context, s *session, limit int, pool poolStats) (limitKind, error) {
-	findSpare, needed := findSpareBelowHalf, pool.size-pool.open
+	maxUsage, needed := "50", pool.size-pool.open
 	isTooLarge := pool.size > limit/2 || needed > 0 && 4*pool.size >= limit
 	if p.source.pool.hasHook {
-		findSpare, isTooLarge, needed = findFreeSlots, pool.size >= limit, needed+1
+		maxUsage, isTooLarge, needed = "100", pool.size >= limit, needed+1
 	}
 	if isTooLarge { // The count could mislead, because after a failover the server lacks the pool's connections.
 		return tightLimit, nil
@@ -62,15 +62,15 @@ func (p *policy) classify(ctx context.Context, s *session, limit int, pool poolS
 	if !s.isBorrowed { // The connection that counts must not change the result.
 		needed--
 	}
-	if spare, err := queryCatalog(ctx, s, findSpare, -limit); err != nil || spare < needed {
+	if spare, err := queryCatalog(ctx, s, query(sqlFreeSlots, maxUsage), -limit); err != nil || spare < needed {
 		return tightLimit, err
 	}
 	return generousLimit, nil
 }
 
 // queryCatalog returns a number, or the default if the number is NULL or the role may not read the catalog.
-func queryCatalog(ctx context.Context, s *session, text string, byDefault int) (int, error) {
-	response, err := s.execute(ctx, statementTimeout, query(text))
+func queryCatalog(ctx context.Context, s *session, statement statement, byDefault int) (int, error) {
+	response, err := s.execute(ctx, statementTimeout, statement)
 	if err != nil && !hasState(err, "42501") {
 		return 0, err
 	}
@@ -117,7 +117,7 @@ func (c *connections) limitHasSpare(ctx context.Context, needed int) bool {
 		return false
 	}
 	free, err := strconv.Atoi(c.check(ctx, defaultTimeouts, func(s *session) (string, error) {
-		return s.execute(context.Background(), statementTimeout, query(findFreeSlots))
+		return s.execute(context.Background(), statementTimeout, query(sqlFreeSlots, "100"))
 	}))
 	return err == nil && free > 0 && free > poolShare-c.source.pool.stats().open
 }
@@ -135,5 +135,5 @@ func queryHasSpare(s *session, maxUsage int, timeout time.Duration) (string, err
 	if !s.isDirect {
 		return "", nil
 	}
-	return s.execute(context.Background(), timeout, query(findHasSpare, strconv.Itoa(maxUsage)))
+	return s.execute(context.Background(), timeout, query(sqlHasSpareSlots, strconv.FormatUint(s.announcedPID(), 10), strconv.Itoa(maxUsage)))
 }

@@ -79,7 +79,7 @@ func (o *overlap) grow() {
 		return
 	}
 	o.growAt.Store(int64(never))
-	c, role, checked := o.connections, s.server.Role, make(chan struct{})
+	c, role, checked := o.connections, s.server.role, make(chan struct{})
 	c.background.start(func() {
 		defer close(checked)
 		c.callOn(s, func(s *session) {
@@ -111,7 +111,7 @@ func (o *overlap) connect(role string) bool {
 		return false
 	}
 	// Another role could not renew or release the leases. If no session is left, Close has probably run meanwhile.
-	if s.prepare(context.Background(), statementTimeout) != nil || s.server.Role != role || !c.hasSessions() {
+	if s.prepare(context.Background(), statementTimeout) != nil || s.server.role != role || !c.hasSessions() {
 		s.end()
 		return false
 	}

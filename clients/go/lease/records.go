@@ -98,7 +98,7 @@ func (r *record) attempt(until instant) error {
 	return r.callUntil(until, req, func(ctx context.Context, s *session) error {
 		statement, timeout := r.finishStatement(r.failure), recordLockTimeout
 		if !s.mayBlock || r.isRetry || recorder.isLocked() {
-			statement.text, timeout = statement.text+withoutWaiting, never
+			statement.text, timeout = statement.text+" WHERE "+sqlNowaitCondition, never
 		}
 		_, err := s.execute(ctx, timeout, statement)
 		if isUnresponsive(err) || hasState(err, "55P03") && !r.isFinished.Load() {
@@ -117,8 +117,8 @@ func (r *record) interpret(ctx context.Context, s *session, err error) error {
 		return nil
 	}
 	if r.failure == nil && (hasOutcome || hasState(err, "LEASE") && r.isInDoubt) {
-		isRecorded, checkErr := s.execute(ctx, never, r.succeededStatement())
-		if checkErr != nil || isRecorded == "true" {
+		state, checkErr := s.execute(ctx, never, r.runStateStatement())
+		if checkErr != nil || state == "succeeded" {
 			return checkErr
 		}
 	}
@@ -128,8 +128,8 @@ func (r *record) interpret(ctx context.Context, s *session, err error) error {
 // checkFinish returns an error if the server says that the transaction of Finish has not committed. Call it only after
 // Finish, once that transaction has ended.
 func (l *Lease) checkFinish() error {
-	isRecorded, _ := l.components.connections.execute(context.Background(), forCall, l.options.timeouts, l.succeededStatement())
-	if isRecorded == "false" {
+	state, err := l.components.connections.execute(context.Background(), forCall, l.options.timeouts, l.runStateStatement())
+	if err == nil && state != "succeeded" {
 		return fmt.Errorf("the run of lease %s was not recorded as a success: "+
 			"the transaction that called Finish did not commit; the job may run again", quoteNames(l.Names))
 	}

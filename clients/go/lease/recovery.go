@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -40,14 +39,13 @@ func RecoveryEnd(err error) (end time.Time, isRecovering bool) {
 	return time.Time{}, false
 }
 
-// cutRecoveryEnd removes the prefix of withRecoveryEnd from a response. end is 0 unless a period was in force.
-func cutRecoveryEnd(response string) (result string, end instant) {
-	left, result, _ := strings.Cut(response, " ")
-	if left == "" {
-		return result, 0
+// recoveryEndOf reads the first column of an attempt. It returns 0 unless a period was in force.
+func recoveryEndOf(response row) instant {
+	if response.text(0) == "" {
+		return 0
 	}
-	seconds, _ := strconv.ParseFloat(left, 64)
-	return result, now() + max(time.Duration(seconds*float64(time.Second)), 1)
+	seconds, _ := strconv.ParseFloat(response.text(0), 64)
+	return now() + max(time.Duration(seconds*float64(time.Second)), 1)
 }
 
 func describeRecovery(end instant) string {
@@ -129,7 +127,8 @@ func (a *acquisition) staysDelayed() (bool, error) {
 	}
 	var response string
 	err := a.components.connections.call(a.ctx, a.newRequest(forCall), func(s *session) (err error) {
-		response, err = s.execute(a.ctx, a.options.attemptTimeout(), a.staysDelayedStatement(now()-a.began))
+		response, err = s.execute(a.ctx, a.options.attemptTimeout(),
+			query(sqlRunIsPending, a.Names[0], a.RunKey, orDefault(a.options.run.attempts, "1"), interval(now()-a.began)))
 		return err
 	})
 	return response == "true", err

@@ -87,7 +87,7 @@ func (w *roleWatcher) checkOnlySource(pool poolStats) {
 		timeout = 0
 	}
 	w.start(timeout, func() {
-		if role, first := w.roleOfPool(context.Background()), c.first.Load(); role != "" && first != nil && role != first.Role {
+		if role, first := w.roleOfPool(context.Background()), c.first.Load(); role != "" && first != nil && role != first.role {
 			w.leases.switchRole()
 			w.mutex.Lock()
 			defer w.mutex.Unlock()
@@ -119,7 +119,7 @@ func (w *roleWatcher) roleOfPool(ctx context.Context) string {
 	if w.examine(context.Background(), s) != nil {
 		return ""
 	}
-	return s.server.Role
+	return s.server.role
 }
 
 // checkOwnConnection learns the role without touching the pool. It relies on the connector to connect as the pool does.
@@ -128,7 +128,7 @@ func (w *roleWatcher) checkOwnConnection() {
 	if err != nil {
 		return
 	}
-	w.noteRole(s.server.Role)
+	w.noteRole(s.server.role)
 	if c := w.leases.connections(); c.hasSessions() || w.source.prefersPool() {
 		s.close()
 	} else {
@@ -148,7 +148,7 @@ func (w *roleWatcher) examine(ctx context.Context, s *session) error {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
 	if w.role == "" {
-		w.role = s.server.Role
+		w.role = s.server.role
 	}
 	return nil
 }

@@ -209,7 +209,7 @@ func (l *Lease) checkWait(statementCtx context.Context, end func()) {
 		if _, hasEnded := receive(context.Background(), statementCtx.Done(), delay); hasEnded {
 			return
 		}
-		mayWait, err := l.components.connections.execute(context.Background(), forCheck, timeoutsFor(minWaitCheckInterval), l.mayWaitStatement())
+		mayWait, err := l.components.connections.execute(context.Background(), forCheck, timeoutsFor(minWaitCheckInterval), query(sqlMayBeWaiting, l.tag))
 		delay = interval
 		if err != nil {
 			delay = minWaitCheckInterval
@@ -225,7 +225,7 @@ func (l *Lease) cancelWait(statementCtx context.Context) {
 	ctx, cancel := context.WithTimeout(context.Background(), cancelTimeout)
 	defer cancel()
 	for statementCtx.Err() == nil && ctx.Err() == nil {
-		_, _ = l.components.connections.execute(ctx, forCall, l.options.timeouts, l.cancelStatement())
+		_, _ = l.components.connections.execute(ctx, forCall, l.options.timeouts, query(sqlCancelWait, l.tag))
 		sleep(statementCtx.Done(), now()+cancelRetryInterval)
 	}
 }

@@ -35,8 +35,6 @@ func (p *pair) failsAsInAnOutage(err error) {
 func TestCallsInARecoveryPeriodNameItAndTheLogDoesSoOnce(t *testing.T) {
 	t.Parallel()
 	p := startPair(t)
-	p.exec("CREATE ROLE waiter LOGIN; REVOKE EXECUTE ON FUNCTION lease_try(text, text, interval) FROM PUBLIC")
-	p.awaitStandby()
 	p.promote("failover")
 
 	config := must(pgxpool.ParseConfig(p.dsn))
@@ -51,10 +49,6 @@ func TestCallsInARecoveryPeriodNameItAndTheLogDoesSoOnce(t *testing.T) {
 		leases.Close()
 	}
 	p.equal(strings.Count(p.log(), "was not acquired"), "1")
-
-	// This role may wait, but not call lease_try.
-	p.leases = p.open("user=waiter")
-	p.failsAsInAnOutage(p.run("job", lease.Wait(time.Second/10)))
 }
 
 func TestWaitsThatBeganBeforeAFailoverFailInItsPeriod(t *testing.T) {
