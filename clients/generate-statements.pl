@@ -90,6 +90,7 @@ JAVA
 # Each file has its comment sign, its first lines, the function for a declaration, and its last lines.
 my %files = (
 	'go/lease/sql.go' => [ '//', "\npackage lease\n", \&go, '' ],
+	'python/pg_lease/_db/sql.py' => [ '#', "# ruff: noqa: E501\n# fmt: off\n", \&python, '' ],
 );
 
 my @statements = read_statements();

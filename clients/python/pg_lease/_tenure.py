@@ -106,12 +106,12 @@ class Tenure:
             raise ValueError("the options once and once_per need a single lease")
         self.statements = ONE if self.is_single else SEVERAL
         self.owner = self.process.new_owner()
-        self.parameters = {
-            "name": self.names[0] if self.is_single else list(self.names),
-            "owner": self.owner,
-            "ttl": interval(self.timing.ttl),
-            "token": None,  # Several leases have a list of tokens.
-        }
+        self.parameters = (
+            {"name": self.names[0], "token": None}
+            if self.is_single
+            else {"names": list(self.names), "tokens": None}
+        )
+        self.parameters["owner"], self.parameters["ttl"] = self.owner, interval(self.timing.ttl)
         self.threads = {threading.get_ident()}
         self.keep = self.timing.keep
 
@@ -122,8 +122,13 @@ class Tenure:
 
     @property
     def tokens(self) -> dict[str, int]:
-        token = self.parameters["token"]
-        return dict(zip(self.names, [token] if self.is_single else token, strict=True))
+        tokens = [self.parameters["token"]] if self.is_single else self.parameters["tokens"]
+        return dict(zip(self.names, tokens, strict=True))
+
+    @property
+    def arrays(self) -> dict[str, Any]:
+        """The parameters for a statement that takes arrays even for one lease."""
+        return self.parameters | {"names": list(self.names), "tokens": list(self.tokens.values())}
 
     @property
     def expiry(self) -> float:
@@ -162,14 +167,15 @@ class Tenure:
     def begin_attempt(self, call: Call) -> None:
         """Must be called before any statement that can grant the lease."""
         self.may_hold = True
-        self.parameters["token"] = None
+        self.parameters["token" if self.is_single else "tokens"] = None
         self.in_doubt.append(call)
 
     def note_grant(self, result: str, schema: str) -> None:
         self.schema = schema
-        self.parameters["token"] = (
-            int(result) if self.is_single else [int(each) for each in elements(result) if each]
-        )
+        if self.is_single:
+            self.parameters["token"] = int(result)
+        else:
+            self.parameters["tokens"] = [int(each) for each in elements(result) if each]
 
     def count_from(self, sent: float) -> None:
         """Restarts the TTL from the time when a successful request was sent."""

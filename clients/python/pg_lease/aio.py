@@ -20,7 +20,8 @@ from ._acquisition import Method
 from ._callbacks import decorator, deferred_body, naming, work_in
 from ._clock import Job, Latch, after_round
 from ._db import fence
-from ._db.statements import HAND_OVER, IS_HELD, RUN_FINISH_BY_APP, numbered
+from ._db.sql import HAND_OVER, RUN_FINISH_WITH_XID, SET_NOTE
+from ._db.statements import numbered
 from ._errors import Error, Lost, NotAcquired
 from ._events import Event
 from ._lease import ONE_BLOCK, BaseLease
@@ -170,14 +171,13 @@ class Lease(BaseLease):
             await bridge(self._finish, detail)
         else:
             self._begin_finish(fence.is_in_transaction(db))
-            result = await self._query_driver(db, RUN_FINISH_BY_APP, succeeded=True, detail=detail)
-            self._note_fence(db, result)
+            self._note_fence(db, await self._query_driver(db, RUN_FINISH_WITH_XID, detail=detail))
 
     async def set_note(self, db: Any, note: str | None) -> None:
         """Publishes a note in the `leases` view. See `pg_lease.Lease.set_note`."""
         if bridge := _bridge(db):
             await bridge(self._set_note, note)
-        elif not await self._query_driver(db, self._tenure.statements.set_note, note=note):
+        elif await self._query_driver(db, SET_NOTE, note=note, **self._tenure.arrays):
             raise self._lose_refused()
 
     async def hand_over(self, db: Any, successor: str | None = None) -> bool:
@@ -195,10 +195,9 @@ class Lease(BaseLease):
         fence.require_autocommit(fence.is_in_transaction(db), db)
         with self._hand_over_timeout(db):
             with self._handing_over():
-                self._note_hand_over(await self._query_driver(db, HAND_OVER, successor=successor))
-            if not self._tenure.is_handed_over and not await self._query_driver(db, IS_HELD):
-                raise self._lose_refused()
-        return self._tenure.is_handed_over
+                outcome = await self._query_driver(db, HAND_OVER, successor=successor)
+                self._note_hand_over(outcome)
+            return self._report_hand_over(outcome)
 
     async def _leave(self, error: BaseException | None) -> None:
         self._stop(error, may_block=False)
@@ -223,14 +222,14 @@ class Lease(BaseLease):
         return super()._loss()
 
     async def _query_driver(self, db: Any, statement: str, **arguments: object) -> str | None:
-        """Returns the first value of the result, or None if it has no row."""
+        """Returns the first value of the result, or None for NULL or no row."""
         arguments |= self._tenure.parameters
         with self._guard_statement():
             if hasattr(db, "fetch"):  # asyncpg
                 text, names = numbered(statement, self._tenure.schema)
                 # fetchrow() would stop the statement after the first of several leases.
                 rows = await db.fetch(text, *(arguments[name] for name in names))
-                return str(rows[0][0]) if rows else None
+                return fence.first_value(None, rows[0] if rows else None)
             factory = getattr(db, "cursor_factory", None)
             request = fence.request_for(factory, statement, self._tenure.schema, arguments)
             cursor = await db.execute(*request)

@@ -13,6 +13,7 @@ from psycopg_pool import ConnectionPool
 from helpers import DSN, sql
 from pg_lease import _timeouts as timeouts
 from pg_lease import aio
+from pg_lease._db.drivers import Row
 from pg_lease._db.session import Session
 
 USER = "user=overlapper"
@@ -45,8 +46,8 @@ def concurrency(monkeypatch):
         finally:
             running.remove(session)
 
-    query, running, counts = Session.query, set(), set()
-    monkeypatch.setattr(Session, "query", counting)
+    query, running, counts = Session.fetch, set(), set()
+    monkeypatch.setattr(Session, "fetch", counting)
     return counts
 
 
@@ -146,18 +147,18 @@ def test_a_bad_connection_for_overlap_disturbs_no_call(fault, concurrency, caplo
     assert not caplog.messages
 
 
-Send = Callable[[], str | None]
+Send = Callable[[], Row]
 
 
-def intercept(monkeypatch: pytest.MonkeyPatch, handler: Callable[[Send], str | None]) -> None:
+def intercept(monkeypatch: pytest.MonkeyPatch, handler: Callable[[Send], Row]) -> None:
     """Lets the handler send the next statement for the lease "report"."""
 
-    def intercepting(session: Session, *arguments: object) -> str | None:
+    def intercepting(session: Session, *arguments: object) -> Row:
         send = partial(query, session, *arguments)
         return handlers.pop()(send) if handlers and "'report'" in str(arguments) else send()
 
-    query, handlers = Session.query, [handler]
-    monkeypatch.setattr(Session, "query", intercepting)
+    query, handlers = Session.fetch, [handler]
+    monkeypatch.setattr(Session, "fetch", intercepting)
 
 
 async def nothing(_: aio.Lease) -> None:
@@ -183,7 +184,7 @@ async def with_overlap(
 def test_an_attempt_waits_for_the_release_of_its_name_unless_that_is_late(
     is_late: bool, concurrency: set[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def delay_release(send: Send) -> str | None:
+    def delay_release(send: Send) -> Row:
         is_releasing.set()
         has_attempted.wait(50 if is_late else 0.5)
         return send()
@@ -207,7 +208,7 @@ def test_an_attempt_that_was_sent_just_before_the_release_of_its_name_is_repeate
     concurrency: set[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def body(leases: aio.Leases, report: aio.Lease) -> bool:
-        def release_before_response(send: Send) -> str | None:
+        def release_before_response(send: Send) -> Row:
             refusal = send()
             asyncio.run_coroutine_threadsafe(report.release(), loop).result()
             return refusal

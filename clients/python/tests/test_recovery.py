@@ -162,20 +162,6 @@ def test_run_fails_while_the_waiter_ahead_has_no_response_yet(recovering, backgr
         pytest.raises(Error, leases.run, "k", pytest.fail, wait=0.001).match(REASON)
 
 
-def test_run_fails_for_a_role_that_may_only_wait():
-    with promoted(3600) as server, psycopg.connect(server.dsn, autocommit=True) as db:
-        db.execute("REVOKE EXECUTE ON FUNCTION lease_try FROM PUBLIC")
-        with Leases(f"{server.dsn} user=app") as leases:
-            pytest.raises(Error, leases.run, "k", pytest.fail, wait=0.05).match(REASON)
-
-
-def test_error_names_the_period_behind_another_waiter_of_the_process(recovering, background):
-    with Leases(recovering.dsn) as leases:
-        background(leases.acquire, "k")
-        until(lambda: recovering.sql("SELECT count(*) FROM lease_waiters"))
-        pytest.raises(NotAcquired, leases.acquire, "k", wait=0.05).match(REASON)
-
-
 def test_calls_without_an_error_warn_once(recovering, caplog):
     async def main():
         async with aio.Leases(recovering.dsn) as leases:

@@ -2,5 +2,5 @@
 
 `connections` hands out sessions, and asks `policy` whether to connect or to borrow. `connector`
 gets the connection from a source (`sources`, `pools`), and wraps it in a `session`, which runs the
-`statements` through one of the `drivers`. `fence` uses the application's own connection instead.
+`sql` through one of the `drivers`. `fence` uses the application's own connection instead.
 """

@@ -14,7 +14,8 @@ from .._clock import Job
 from .._errors import Error
 from .drivers import Arguments
 from .session import Session, copy_of_socket, disconnect
-from .statements import IS_OPEN, numbered, qualified, with_colons
+from .sql import IS_OPEN
+from .statements import numbered, qualified, with_colons
 
 
 def is_in_transaction(db: Any) -> bool:
@@ -54,7 +55,7 @@ class FencedTransaction:
     def verify(self, session: Session, until: float) -> None:
         """Asks the server whether the transaction is still open, and corrects `seems_open`."""
         if self.seems_open():
-            self._has_ended = not session.query(IS_OPEN, {"id": self._id}, until)
+            self._has_ended = session.query(IS_OPEN, {"xid": self._id}, until) != "t"
 
 
 def request_for(
@@ -73,12 +74,14 @@ def request_for(
 
 
 def first_value(cursor: Any, row: Any) -> str | None:
-    """Returns a row's first value whatever the cursor's row type, or None without a row."""
+    """Returns a row's first value whatever the cursor's row type, or None for NULL or no row."""
     if row is None:
         return None
     if hasattr(cursor, "pgresult"):  # psycopg 3
-        return str(cursor.pgresult.get_value(0, 0), "ascii")
-    return str(next(iter(row.values())) if isinstance(row, Mapping) else row[0])
+        value = cursor.pgresult.get_value(0, 0)
+        return None if value is None else str(value, "ascii")
+    value = next(iter(row.values())) if isinstance(row, Mapping) else row[0]
+    return None if value is None else str(value)
 
 
 def require_transaction(is_open: bool, call: str) -> None:
@@ -119,7 +122,7 @@ class AppConnection:
         return is_in_transaction(self.raw)
 
     def query(self, statement: str, schema: str, arguments: Arguments) -> str | None:
-        """Returns the first value of the result, or None if it has no row."""
+        """Returns the first value of the result, or None for NULL or no row."""
         with self._db.cursor() as cursor:
             cursor.execute(*request_for(cursor.__class__, statement, schema, arguments))
             return first_value(cursor, cursor.fetchone())
@@ -132,7 +135,7 @@ class _AlchemyConnection(AppConnection):
     def query(self, statement: str, schema: str, arguments: Arguments) -> str | None:
         text = sys.modules["sqlalchemy"].text(with_colons(statement, schema))
         rows = self._db.execute(text, arguments).all()
-        return str(rows[0][0]) if rows else None
+        return first_value(None, rows[0] if rows else None)
 
 
 def is_django(db: Any) -> bool:
