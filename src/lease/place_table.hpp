@@ -35,6 +35,8 @@ struct Place {
 
 class PlaceTable {
 public:
+    PlaceTable() = delete; // it exists only in shared memory
+
     // Both return null if shared memory is unavailable, and `find` also if nobody has polled yet.
     static PlaceTable *find();
     static PlaceTable *find_or_create();

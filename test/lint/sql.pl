@@ -43,7 +43,7 @@ sub check_sql
 	{
 		my $name = $1;
 		next if $word{ lc $name } || $name =~ /^pg_catalog\.\w+$/ || $name =~ /^\d/;
-		next if $is_script && $name =~ /^lease_\w+$/;     # our own, in our own schema
+		next if $is_script && $name =~ /^(?:lease|dist_lock)_\w+$/;    # our own, in our own schema
 		complain($file, "function $name without schema", $sql);
 	}
 	while ($text =~ m{(?<![\w.])(<=|>=|<>|!=|\|\||[-+*/<>=~@#&|^!]+)}g)
