@@ -90,6 +90,7 @@ JAVA
 # Each file has its comment sign, its first lines, the function for a declaration, and its last lines.
 my %files = (
 	'go/lease/sql.go' => [ '//', "\npackage lease\n", \&go, '' ],
+	'node/lib/sql.js' => [ '//', "'use strict';\n", \&node, '' ],
 	'python/pg_lease/_db/sql.py' => [ '#', "# ruff: noqa: E501\n# fmt: off\n", \&python, '' ],
 );
 

@@ -68,7 +68,7 @@ class Records {
   }
 
   /**
-   * Sends one statement of a run, and returns its row.
+   * Sends one statement of a run, and returns its row, which may be empty.
    *
    * @param {Tenure} tenure
    * @param {'check' | 'start' | 'finish' | 'state' | 'pending'} statement
@@ -86,8 +86,8 @@ class Records {
       try {
         // A query on a view cannot avoid waiting for a lock, so the check runs first and fails on that lock.
         if (!mayWait && (statement === 'state' || statement === 'pending'))
-          await session.query(sql.check, [subject, values[0], 1, null, null, '0'], until, stop);
-        return (await session.query(sql[statement], [subject, ...values], until, stop))[0];
+          await session.query(sql.check, [subject, null, null, '0', 1, values[0]], until, stop);
+        return (await session.query(sql[statement], [subject, ...values], until, stop))[0] ?? [];
       } catch (/** @type {any} */ error) {
         if (error instanceof NoAnswer || (error?.code === '55P03' && !isNowait))
           this.#nowaitUntil = now() + timing.LOCKED_TABLE_WINDOW;

@@ -3,12 +3,12 @@
 'use strict';
 const { now, sleep } = require('./clock.js');
 const { Slots } = require('./slots.js');
-const { HAS_SPARE_CONNECTIONS } = require('./statements.js');
 const { POLL_INTERVAL, SPARE_CHECK_INTERVAL, WAIT_SLACK, interval } = require('./timeouts.js');
 
 /** @import { Tenure } from './tenure.js' */
 
 const DEFAULT_SLOTS = 4; // This applies unless the option `waits` is set.
+const MAX_USAGE = 50; // Additional waiters connect only below this percentage of max_connections.
 /** These errors end a wait on a healthy server: a timeout, a serialization failure, or freeConnectionSlot(). */
 const INTERRUPTIONS = ['57014', '55P03', '40001'];
 const POLLING_WARNING =
@@ -190,7 +190,9 @@ class Waits {
  */
 async function checkSpare(session, until, stop) {
   try {
-    return session.isDirect && (await session.query(HAS_SPARE_CONNECTIONS, [], until, stop)).length > 0;
+    if (!session.isDirect) return false;
+    const [[hasSpare]] = await session.query(session.sql.hasSpareSlots, [session.pid, MAX_USAGE], until, stop);
+    return hasSpare === 't';
   } catch (/** @type {any} */ error) {
     if (error?.code !== '42501') throw error;
     return false;

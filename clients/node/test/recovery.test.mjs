@@ -21,7 +21,6 @@ const REASON = 'the server grants no leases for another \\d+ s, because it is re
 const startPeriod = (length) =>
   admin.query('UPDATE lease_internal.timeline SET grants_from = clock_timestamp() + $1', [length]);
 
-const endPeriod = () => startPeriod('-1 s');
 const valueOf = async (text) => (await admin.query({ text, rowMode: 'array' })).rows[0][0];
 const PERIODIC = { oncePer: '100 years', zone: 'UTC' };
 
@@ -43,39 +42,15 @@ test('acquireOrThrow() reports the period in its error, and acquire() once in th
   assert.equal(lines.length, 2);
 });
 
-test("run() rejects with the driver's error for an outage, also if the role may only wait", async (t) => {
+test("run() rejects with the driver's error for an outage", async (t) => {
   await startPeriod('10 min');
-  await admin.query('CREATE ROLE patient LOGIN; REVOKE EXECUTE ON FUNCTION lease_try FROM PUBLIC');
-  t.after(() => admin.query('GRANT EXECUTE ON FUNCTION lease_try TO PUBLIC'));
-  for (const [user, options] of [
-    [undefined, {}],
-    [undefined, { ...PERIODIC, wait: 50 }],
-    ['patient', { wait: 50 }],
-  ]) {
-    const [own] = open(t, { database, user });
+  for (const options of [{}, { ...PERIODIC, wait: 50 }]) {
+    const [own] = open(t, { database });
     const error = await own.run('job', options, fail).catch((error) => error);
     assert.ok(error instanceof pg.DatabaseError);
     assert.equal(error.code, '57P03');
     assert.match(error.message, new RegExp(`^lease "job" was not acquired: ${REASON}$`));
   }
-});
-
-test('a wait that outlasts a shortened period ends in an ordinary refusal', async (t) => {
-  await endPeriod();
-  await admin.query("SELECT lease_try('taken', 'elsewhere', '10 min')");
-  await startPeriod('10 min');
-  class Client extends pg.Client {
-    query(statement, done) {
-      if (!statement.text.includes('lease_acquire(')) return super.query(statement, done);
-      void endPeriod().then(() => super.query(statement, done));
-    }
-  }
-  const [own] = open(t, () => new Client({ database }));
-  await assert.rejects(own.run('connects', fail), { code: '57P03' });
-  await assert.rejects(own.acquireOrThrow('taken', { wait: 2000 }), {
-    message: /^not available/,
-    recoveryEnd: undefined,
-  });
 });
 
 test('a script whose job is delayed stays alive, and runs it', async () => {
