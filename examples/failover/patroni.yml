@@ -1,4 +1,4 @@
-# For patronictl edit-config. Restarting Patroni on the primary can be a promotion too, and then starts a period.
+# For patronictl edit-config.
 postgresql:
   parameters:
     lease.failover_grace: 90s

@@ -5,7 +5,7 @@ sql() { echo "$1" | psql -XAtq -v ON_ERROR_STOP=1 -v owner="${OWNER:?}"; }
 
 for _ in $(seq 100); do
     token=$(sql "SELECT token FROM lease_poll('report', :'owner', '30 s')")
-    [ -z "$token" ] || exec echo "$token"
+    if [ -n "$token" ]; then echo "$token"; exit; fi
     sleep 0.1
 done
 sql "SELECT FROM lease_release('report', :'owner')"   # gives up the place

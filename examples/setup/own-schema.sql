@@ -1,6 +1,8 @@
 -- Prepares this session to install the extension or the hosted script into a schema of its own.
 --
--- If lease is already in public, tell your schema tool to skip the tables dist_lock, dist_lock_note and dist_lock_run, and
+-- If lease is already in public, a schema tool can fail with "cannot drop table dist_lock", "cannot drop view
+-- dist_lock_guard" or "cannot drop sequence dist_lock_token".
+-- Tell it to skip the tables dist_lock, dist_lock_note and dist_lock_run, and
 -- the schema lease_internal:
 --
 --   Rails            ActiveRecord::SchemaDumper.ignore_tables. With the hosted script, set it only for schema.rb, because
