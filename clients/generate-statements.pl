@@ -89,6 +89,7 @@ JAVA
 
 # Each file has its comment sign, its first lines, the function for a declaration, and its last lines.
 my %files = (
+	'cpp/src/sql.hpp' => [ '//', "#pragma once\n\n// clang-format off\nnamespace pg_lease::detail::sql {\n", \&cpp, "}\n// clang-format on\n" ],
 	'go/lease/sql.go' => [ '//', "\npackage lease\n", \&go, '' ],
 	'node/lib/sql.js' => [ '//', "'use strict';\n", \&node, '' ],
 	'python/pg_lease/_db/sql.py' => [ '#', "# ruff: noqa: E501\n# fmt: off\n", \&python, '' ],

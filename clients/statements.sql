@@ -1,5 +1,5 @@
 -- The SQL that the client libraries send. After a change, run clients/generate-statements.pl, which copies it into each
--- library. doc/internals/libraries.md explains when a library sends what.
+-- library, and then clients/cpp/generate. doc/internals/libraries.md explains when a library sends what.
 --
 --   name: try_one(..)   begins a statement, and lists its parameters with their types. The SQL refers to them as :owner.
 --   part: limits        begins a piece of SQL, which later statements include as <limits>.
@@ -97,10 +97,11 @@ SELECT CASE WHEN n.oid IS NULL THEN 'lease is not installed in this database:
 -- === Connection limits ===
 
 -- part: limits
--- Has a row for the CONNECTION LIMIT of the session's user, and one for that of the database. Superusers are exempt.
+-- Has a row for the CONNECTION LIMIT of the session's user, and one for that of the database. The server lets a superuser
+-- exceed them, but those connections still take the slots of other roles.
 FROM (SELECT rolconnlimit, true FROM pg_roles WHERE rolname = SESSION_USER UNION ALL
       SELECT datconnlimit, false FROM pg_database WHERE datname = current_database()) AS l (slots, is_of_role)
-WHERE l.slots >= 0 AND current_setting('is_superuser') = 'off'
+WHERE l.slots >= 0
 
 -- name: connection_limit()
 -- Returns the lower limit, or NULL.

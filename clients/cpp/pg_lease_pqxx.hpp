@@ -11,11 +11,13 @@ namespace detail {
 
 // Runs the statement of fence() or finish(). The name and token are quoted as literals, because the
 // API for parameters differs between versions of libpqxx.
-inline void execute(Tenure &tenure, pqxx::dbtransaction &transaction, const char *statement) {
+inline void execute(Tenure &tenure, pqxx::dbtransaction &transaction,
+                    const std::string &statement) {
     tenure.check();
-    std::string sql = qualified(statement, tenure.claim.server->schema);
-    sql.replace(sql.rfind("$2"), 2, transaction.quote(*tenure.claim.token));
-    sql.replace(sql.rfind("$1"), 2, transaction.quote(tenure.claim.name));
+    const Claim &claim = tenure.claim;
+    const std::string sql = replaced(statement, {{"@.", claim.server->schema + "."},
+                                                 {"$1", transaction.quote(claim.name)},
+                                                 {"$2", transaction.quote(*claim.token)}});
     try {
         const pqxx::result result = transaction.exec(sql);
         tenure.fenced_transaction = std::stoull(result[0][0].c_str());

@@ -67,13 +67,12 @@ private:
         return position_->wait(until_, &stop_);
     }
 
-    // Validates `keep` now, because the server would otherwise reject it only at the release. The
-    // renewal has no effect, because the owner holds nothing yet.
+    // Validates `keep` now, because the server would otherwise reject it only at the release.
     void check_keep() {
         const auto check = [this](Session &session) {
-            Response response = session.require(claim_.also_needed, new_request());
+            Response response = session.require(claim_.is_run, new_request());
             if (response.is_ok())
-                response = session.query(claim_.statements->renew, claim_.for_renewal(*claim_.keep),
+                response = session.query(sql::check_keep, {interval(*claim_.keep)},
                                          attempt_deadline(), &stop_);
             if (response.has_sqlstate({"22"}))
                 response.message +=
@@ -208,7 +207,7 @@ private:
             // Cancel an interrupted statement, because a grant after the cleanup would block others
             // until the lease expires.
             const Finally if_interrupted([&] { session.abandon(); });
-            if (Response refusal = session.require(claim_.also_needed, request); !refusal.is_ok())
+            if (Response refusal = session.require(claim_.is_run, request); !refusal.is_ok())
                 return refusal;
             return may_block && now() < until_ ? wait_on(session) : try_on(session);
         };
@@ -253,7 +252,7 @@ private:
         if (!may_wait_ || response.sqlstate != "42501")
             return with_recovery_end(std::move(response));
         // The role may be allowed to wait, but not to try.
-        response = with_recovery_end(session.query(recovery_statement, {}, deadline, &stop_));
+        response = with_recovery_end(session.query(sql::recovery_left, {}, deadline, &stop_));
         if (!response.is_ok() || response.recovery_end != 0s)
             return response;
         values.emplace_back(interval(0s));
@@ -281,7 +280,9 @@ private:
             now() - response.sent > timeouts.confirm_timeout()) {
             const Request request(Use::call, timeouts, now() + timeouts.confirm_timeout(), &stop_);
             response = components_.connections.with_session(request, [&](Session &session) {
-                return session.query(claim_.statements->renew, claim_.for_renewal(timeouts.ttl),
+                return session.query(sql::renew,
+                                     {array_of(claim_.names), claim_.owner, interval(timeouts.ttl),
+                                      claim_.token_array()},
                                      request.until, &stop_);
             });
             if (response.value == "f")

@@ -37,14 +37,13 @@ inline std::string title_of(const std::set<std::string> &names) {
 struct Claim {
     Claim(const Names &its_names, const Options &options, const std::shared_ptr<Log> &default_log)
         : names(its_names.all()), timeouts(options), keep(options.keep),
+          is_run(options.once || options.once_per),
           log(options.log ? std::make_shared<Log>(options.log) : default_log) {
         if (names.empty())
             throw Error("the list of names is empty", "22023");
         reject_zero_byte(name); // A zero byte would otherwise fail a whole batch.
         if (keep == 0s)
             keep.reset();
-        if (options.once || options.once_per)
-            also_needed = needed_by_runs;
     }
 
     Instant began = now();
@@ -52,12 +51,12 @@ struct Claim {
     bool is_single = names.size() == 1;
     std::string title = title_of(names);
     const Statements *statements = is_single ? &for_one_lease : &for_several_leases;
-    const char *also_needed = is_single ? "{}" : needed_by_several;  // See Session::require().
     std::string name = is_single ? *names.begin() : array_of(names); // This is $1.
     std::string owner = unique_owner();
     std::optional<std::string> token; // It is an array for several leases.
     Timeouts timeouts;
     std::optional<Duration> keep;
+    bool is_run;
     std::shared_ptr<Log> log;
     std::shared_ptr<const Server> server; // This server granted the lease.
 
@@ -87,12 +86,7 @@ struct Claim {
         return user != nullptr && server->user == server->role ? role_hint(user) : "";
     }
 
-    Values for_renewal(Duration ttl) const {
-        Values values = {name, owner, interval(ttl)};
-        if (is_single)
-            values.push_back(token);
-        return values;
-    }
+    std::string token_array() const { return is_single ? "{" + *token + "}" : *token; }
 };
 
 inline std::string unrecorded_failure(const Claim &claim, const Response &error) {

@@ -28,7 +28,8 @@ inline Response checked(Tenure &tenure, const Response &response, const std::str
     return response.or_throw();
 }
 
-inline Response execute(Tenure &tenure, PGconn *connection, const char *sql, const Values &values) {
+inline Response execute(Tenure &tenure, PGconn *connection, const std::string &sql,
+                        const Values &values) {
     tenure.check();
     const std::unique_ptr<PGresult, void (*)(PGresult *)> result(
         PQexecParams(connection, qualified(sql, tenure.claim.server->schema).c_str(),
@@ -39,7 +40,7 @@ inline Response execute(Tenure &tenure, PGconn *connection, const char *sql, con
 }
 
 // Runs the statement of fence() or finish().
-inline void fence(Tenure &tenure, PGconn *connection, const char *sql) {
+inline void fence(Tenure &tenure, PGconn *connection, const std::string &sql) {
     const Values values = {tenure.claim.name, tenure.claim.token};
     tenure.fenced_transaction = std::stoull(execute(tenure, connection, sql, values).value);
 }
@@ -61,7 +62,7 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
     if (tenure.is_handing_over.exchange(true))
         throw Error("another hand_over() has not returned yet", "55006");
     const Response response =
-        send_query(connection, qualified(hand_over_statement, claim.server->schema),
+        send_query(connection, qualified(sql::hand_over, claim.server->schema),
                    {claim.name, claim.owner, successor, claim.token},
                    now() + claim.timeouts.attempt_timeout(), nullptr);
     // After a timeout, break the connection as a network failure would, so that PQreset works.
@@ -70,14 +71,14 @@ inline bool hand_over(Tenure &tenure, PGconn *connection,
         shutdown(PQsocket(connection), SHUT_RDWR);
         collect(connection, now() + disconnect_timeout, nullptr);
     }
-    const bool is_done = response.is_true() && tenure.on_handed_over(response.sent);
+    const bool is_done = response.value == "handed over" && tenure.on_handed_over(response.sent);
     tenure.is_handing_over = false;
     if (is_done)
         return true;
     if (response.is_in_doubt())
         tenure.lose("your hand-over may have succeeded, so stop using the lease: " +
                     response.message);
-    else if (response.is_ok() && response.value.empty())
+    else if (response.value == "ended")
         tenure.lose("it has expired, was broken, or belongs to another role" +
                     claim.user_hint(PQuser(connection)));
     tenure.check();

@@ -81,7 +81,8 @@ public:
     // Releases all leases of an owner, and returns their names. It does not stop that owner's code.
     // Throws Error if the server does not respond within 5 s. It still works after stop().
     std::vector<std::string> release_all(const std::string &owner) const {
-        return query("SELECT pg_catalog.unnest(@.lease_release_all($1))", {owner}).or_throw().cells;
+        const std::string names = detail::sql::release_owner;
+        return query("SELECT pg_catalog.unnest((" + names + "))", {owner}).or_throw().cells;
     }
 
     // Cancels all current and future waiters and delayed jobs, without affecting held leases. It is

@@ -157,40 +157,6 @@ BOOST_AUTO_TEST_CASE(a_duration_above_ten_years_fails_before_the_job) {
     BOOST_CHECK_EQUAL(column("count(*)", "job"), "0");
 }
 
-BOOST_AUTO_TEST_CASE(a_missing_privilege_refuses_new_jobs_until_its_grant_but_no_running_one) {
-    const Database db;
-    const std::string role = "App " + std::to_string(getpid());
-    db.sql("CREATE ROLE \"" + role + "\" LOGIN");
-    const Leases leases("user='" + role + "'");
-    const Lease running = leases.acquire("running", 6s);
-    db.sql("REVOKE EXECUTE ON FUNCTION lease_recovery_end, lease_release FROM PUBLIC");
-    db.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = '" +
-           role + "'");
-    until("SELECT FROM leases WHERE renewed_at > '" + db.sql("SELECT now()") + "'");
-
-    const auto in_twenty_threads = [](const std::function<bool(const std::string &)> &call) {
-        std::list<std::future<bool>> calls;
-        while (calls.size() < 20)
-            calls.push_back(std::async(std::launch::async, call, std::to_string(calls.size())));
-        return std::all_of(calls.begin(), calls.end(), [](auto &each) { return each.get(); });
-    };
-    const std::string grant =
-        "GRANT EXECUTE ON FUNCTION public.lease_recovery_end, public.lease_release TO \"" + role +
-        "\"";
-    std::array<pg_lease::Options, 4> variants;
-    variants[1].wait = 1h;
-    variants[2].keep = 1s;
-    variants[3].once = "key";
-    for (const pg_lease::Options &options : variants)
-        BOOST_CHECK(in_twenty_threads([&](const std::string &name) {
-            return throws(grant, [&] { leases.run(name, options, nothing); });
-        }));
-    db.sql(grant);
-    BOOST_CHECK(
-        in_twenty_threads([&](const auto &name) { return leases.run(name, 30s, nothing); }));
-    running.release();
-}
-
 BOOST_AUTO_TEST_CASE(a_function_that_connects_can_change_the_password) {
     std::string password = "wrong";
     const Leases leases([&] { return PQconnectdb(("user=secret password=" + password).c_str()); });

@@ -107,8 +107,6 @@ BOOST_AUTO_TEST_CASE(a_job_follows_a_switchover_to_the_second_host) {
 }
 
 BOOST_AUTO_TEST_CASE(a_recovery_period_is_named_once_and_a_monthly_job_needs_a_wait) {
-    Database(primary()).sql("CREATE ROLE waiter LOGIN;"
-                            "REVOKE EXECUTE ON FUNCTION lease_try, lease_try_each FROM PUBLIC");
     fail_over();
     const Leases leases;
     std::vector<std::string> log;
@@ -121,8 +119,6 @@ BOOST_AUTO_TEST_CASE(a_recovery_period_is_named_once_and_a_monthly_job_needs_a_w
     BOOST_REQUIRE_EQUAL(log.size(), 1);
     BOOST_CHECK_EQUAL(log[0].rfind("leases \"a\", \"b\" was not acquired: the server grants", 0),
                       0);
-    BOOST_CHECK(throws(refusal_of("job"), // This role may wait, but not try.
-                       [] { Leases("user=waiter").run("job", waiting(100ms), nothing); }));
 
     options.once = Database().sql("SELECT lease_period('1 month', 'Europe/Berlin')");
     BOOST_CHECK(throws(refusal_of("monthly"), [&] { leases.run("monthly", options, nothing); }));
