@@ -20,7 +20,7 @@ sub play
 	my $history = Conformance::Random::History->new;
 	my $rules = Conformance::Random::Rules->new($s, $history);
 	my %relays = map { $_ => $s->new_relay } qw(A B);
-	my %settings = (A => [ PROBE_POOL => $pool_size ], B => [ PROBE_WAITS => 2 ]);
+	my %settings = (A => [ PROBE_POOL => $pool_size ], B => [ PROBE_WAITS => 1 ]);
 	my @processes = map { Conformance::Random::Process->new($s, $history, $_, $relays{$_}, @{ $settings{$_} }) } qw(A B);
 	my $faults = Conformance::Random::Faults->new($s, $history, \@processes, $pool_size);
 

@@ -144,7 +144,7 @@ my %scenarios = (
 		$s->hold($_) for 'job', 1 .. 200;
 		$jobs->run($_, wait => 150) for 1 .. 200;
 		$jobs->runs('busy', 'job', wait => 1);
-		$s->wait_until(sub { $s->all_waiting == 4 }, 'four wait on the server');
+		$s->wait_until(sub { $s->blocking == 4 }, 'four wait on the server');
 		$s->sql(q{SELECT lease_release_all('harness')});
 		my $freed = time;
 		$s->within(2, $jobs->latest(held => 1 .. 200) - $freed, 'all run');

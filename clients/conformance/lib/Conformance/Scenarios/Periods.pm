@@ -73,7 +73,7 @@ my %scenarios = (
 	}, @options, load => 0.25 ],
 	129 => [ 'in a recovery period, other calls fail as in an outage, acquire reports the end, and a delayed job can be stopped', 14, sub {
 		my ($s) = @_;
-		my ($jobs, $closing) = map { $s->jobs } 1 .. 2;
+		my ($jobs, $closing) = ($s->jobs, $s->jobs(PROBE_WAITS => 0));
 		$s->hold('held');
 		my $end = $s->fail_over;
 		$jobs->run('main', @daily) if $s->{language}{cancels};
@@ -100,6 +100,7 @@ my %scenarios = (
 			$jobs->order(cancel => 'main');
 			$jobs->ends('busy', 'main');
 		}
+		$closing->runs('error 57P03', 'polling', wait => 0.5);
 		$closing->says('lease "closed" is delayed');
 		$closing->close_leases;
 		$closing->ends('busy|error.*', 'closed');
