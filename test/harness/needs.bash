@@ -74,7 +74,7 @@ missing() {
         test-memory) programs valgrind bzip2 bison flex && SUITES=server missing_for_suites ;;
         coverage) programs gcovr ;;
         bench | bench-instructions) programs valgrind pgrep:procps ;;
-        bench-clients) programs redis-server ;;
+        bench-clients) programs redis-server pgbouncer ;;
         bench-peers) missing_for_peers ;;
     esac
 }
