@@ -85,11 +85,11 @@ subtest 'the steps of the manual' => sub {
 
 	my $altered = q{SELECT array_agg(setting) FROM pg_file_settings WHERE name = 'lease.failover_grace' AND sourcefile ~ 'auto.conf'};
 	is($node->safe_psql('extension', $altered), '', 'without overriding postgresql.conf');
-	$node->safe_psql('extension', q{LOAD 'lease'; ALTER SYSTEM SET lease.failover_grace = '1s'; SELECT pg_reload_conf()});
+	$node->safe_psql('extension', q{SELECT lease_recovery_end(); ALTER SYSTEM SET lease.failover_grace = '1s'; SELECT pg_reload_conf()});
 	$node->poll_query_until('extension', q{SELECT current_setting('lease.failover_grace') = '1s'}) or BAIL_OUT('no reload');
 	$node->safe_psql('extension', examples('failover/switchover.sql'));
 	is($node->safe_psql('extension', $altered), '{1s}', 'they also restore a value from ALTER SYSTEM');
-	$node->safe_psql('extension', q{LOAD 'lease'; ALTER SYSTEM RESET lease.failover_grace});
+	$node->safe_psql('extension', q{SELECT lease_recovery_end(); ALTER SYSTEM RESET lease.failover_grace});
 };
 
 $node->append_conf('postgresql.conf', "lease.failover_grace = '2 d'");
