@@ -148,6 +148,19 @@ CALL @.lease_acquire(owner => :owner, ttl => :ttl, wait => :wait, name => :name)
 -- name: wait_all(names text[], owner text, ttl interval, wait interval)
 CALL @.lease_acquire_all(owner => :owner, ttl => :ttl, wait => :wait, names => :names)
 
+-- name: poll_each(names text[], owners text[], ttls interval[])
+-- Keeps a place for each waiter, and never waits. After the columns of try_each, it returns an array of their positions.
+-- The server runs the polls when it first reads them, which is after the first column. A release without a token gives
+-- up a place.
+WITH polls AS MATERIALIZED (
+    SELECT p.token, p.position FROM UNNEST(:names, :owners, :ttls) AS t (name, owner, ttl), @.lease_poll(t.name, t.owner, t.ttl) AS p)
+SELECT <recovery>, ARRAY(SELECT COALESCE(p.token, 0) FROM polls AS p), ARRAY(SELECT COALESCE(p.position, 0) FROM polls AS p)
+
+-- name: poll_all(names text[], owner text, ttl interval)
+-- After the columns of try_all, it returns the position of the list's one place.
+WITH poll AS MATERIALIZED (SELECT p.tokens, p.position FROM @.lease_poll_all(:names, :owner, :ttl) AS p)
+SELECT <recovery>, (SELECT p.tokens FROM poll AS p), (SELECT p.position FROM poll AS p)
+
 -- name: check_keep(keep interval)
 -- Lets the server validate `keep` before the job, instead of at the release. No tenure has the token 0.
 SELECT @.lease_renew('pg_lease', 'pg_lease', :keep, 0::bigint)

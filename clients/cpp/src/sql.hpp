@@ -34,6 +34,12 @@ inline constexpr const char *wait_one = "CALL @.lease_acquire(owner => $2, ttl =
 // wait_all(names text[], owner text, ttl interval, wait interval)
 inline constexpr const char *wait_all = "CALL @.lease_acquire_all(owner => $2, ttl => $3::interval, wait => $4::interval, names => $1::pg_catalog.text[])";
 
+// poll_each(names text[], owners text[], ttls interval[])
+inline constexpr const char *poll_each = "WITH polls AS MATERIALIZED ( SELECT p.token, p.position FROM UNNEST($1::pg_catalog.text[], $2::pg_catalog.text[], $3::interval[]) AS t (name, owner, ttl), @.lease_poll(t.name, t.owner, t.ttl) AS p) SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), ARRAY(SELECT COALESCE(p.token, 0) FROM polls AS p), ARRAY(SELECT COALESCE(p.position, 0) FROM polls AS p)";
+
+// poll_all(names text[], owner text, ttl interval)
+inline constexpr const char *poll_all = "WITH poll AS MATERIALIZED (SELECT p.tokens, p.position FROM @.lease_poll_all($1::pg_catalog.text[], $2, $3::interval) AS p) SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), (SELECT p.tokens FROM poll AS p), (SELECT p.position FROM poll AS p)";
+
 // check_keep(keep interval)
 inline constexpr const char *check_keep = "SELECT @.lease_renew('pg_lease', 'pg_lease', $1::interval, 0::bigint)";
 

@@ -32,6 +32,12 @@ WAIT_ONE = "CALL @.lease_acquire(owner => %(owner)s, ttl => %(ttl)s::interval, w
 # wait_all(names text[], owner text, ttl interval, wait interval)
 WAIT_ALL = "CALL @.lease_acquire_all(owner => %(owner)s, ttl => %(ttl)s::interval, wait => %(wait)s::interval, names => %(names)s::pg_catalog.text[])"
 
+# poll_each(names text[], owners text[], ttls interval[])
+POLL_EACH = "WITH polls AS MATERIALIZED ( SELECT p.token, p.position FROM UNNEST(%(names)s::pg_catalog.text[], %(owners)s::pg_catalog.text[], %(ttls)s::interval[]) AS t (name, owner, ttl), @.lease_poll(t.name, t.owner, t.ttl) AS p) SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), ARRAY(SELECT COALESCE(p.token, 0) FROM polls AS p), ARRAY(SELECT COALESCE(p.position, 0) FROM polls AS p)"
+
+# poll_all(names text[], owner text, ttl interval)
+POLL_ALL = "WITH poll AS MATERIALIZED (SELECT p.tokens, p.position FROM @.lease_poll_all(%(names)s::pg_catalog.text[], %(owner)s, %(ttl)s::interval) AS p) SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), (SELECT p.tokens FROM poll AS p), (SELECT p.position FROM poll AS p)"
+
 # check_keep(keep interval)
 CHECK_KEEP = "SELECT @.lease_renew('pg_lease', 'pg_lease', %(keep)s::interval, 0::bigint)"
 
