@@ -91,6 +91,7 @@ JAVA
 my %files = (
 	'cpp/src/sql.hpp' => [ '//', "#pragma once\n\n// clang-format off\nnamespace pg_lease::detail::sql {\n", \&cpp, "}\n// clang-format on\n" ],
 	'go/lease/sql.go' => [ '//', "\npackage lease\n", \&go, '' ],
+	'java/src/main/java/pg_lease/Sql.java' => [ '//', "\npackage pg_lease;\n\nenum Sql {\n", \&java, $java_members ],
 	'node/lib/sql.js' => [ '//', "'use strict';\n", \&node, '' ],
 	'python/pg_lease/_db/sql.py' => [ '#', "# ruff: noqa: E501\n# fmt: off\n", \&python, '' ],
 );

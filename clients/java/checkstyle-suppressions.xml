@@ -5,4 +5,6 @@
 <suppressions>
   <!-- The name is the same in all languages. -->
   <suppress checks="PackageName" files="."/>
+  <!-- This file is generated. -->
+  <suppress checks="." files="/Sql\.java$"/>
 </suppressions>

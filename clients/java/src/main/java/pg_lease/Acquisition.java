@@ -2,6 +2,7 @@ package pg_lease;
 
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.function.BooleanSupplier;
@@ -72,8 +73,8 @@ final class Acquisition {
         return false;
       }
       if (tenure.keep != null) {
-        query(Purpose.CALL, (session, until) -> session.execute(until, Statements.CHECK_KEEP,
-            tenure.names.get(0), tenure.owner, Statements.interval(tenure.keep)));
+        query(Purpose.CALL, (session, until) ->
+            session.execute(until, Sql.CHECK_KEEP, Statements.interval(tenure.keep)));
       }
       if (timeouts.waitTimeout > 0) {
         joinQueue();
@@ -312,14 +313,11 @@ final class Acquisition {
   }
 
   private Response sendAttempt(Session session) throws SQLException {
-    String subject = tenure.subject();
-    String owner = tenure.owner;
     long deadline = responseDeadline(Clock.now());
     session.isInterruptible = true;
     try {
-      return tenure.isSingle()
-          ? session.execute(deadline, Statements.TRY, subject, owner, tenure.ttl(), subject, owner)
-          : session.execute(deadline, Statements.TRY_ALL, subject, owner, tenure.ttl());
+      return session.execute(deadline, tenure.isSingle() ? Sql.TRY_ONE : Sql.TRY_ALL,
+          tenure.subject(), tenure.owner, tenure.ttl());
     } catch (SQLException error) {
       if (error instanceof InDoubt && Thread.currentThread().isInterrupted()) {
         releaseAgainAt(deadline);
@@ -328,7 +326,7 @@ final class Acquisition {
         throw error;
       }
       // A role may have the privilege for lease_acquire, but not for lease_try.
-      Recovery period = session.execute(deadline, Statements.RECOVERY).recovery();
+      Recovery period = session.execute(deadline, Sql.RECOVERY_LEFT).recovery();
       Response response = sendWait(session, deadline, Duration.ZERO);
       return new Response(response.value(), response.sent(), response.statements(), period);
     }
@@ -346,7 +344,7 @@ final class Acquisition {
   }
 
   private Response sendWait(Session session, long deadline, Duration wait) throws SQLException {
-    String statement = tenure.isSingle() ? Statements.ACQUIRE : Statements.ACQUIRE_ALL;
+    Sql statement = tenure.isSingle() ? Sql.WAIT_ONE : Sql.WAIT_ALL;
     return session.execute(deadline, statement, tenure.subject(), tenure.owner, tenure.ttl(),
         Statements.interval(wait));
   }
@@ -441,28 +439,26 @@ final class Acquisition {
       // The grant may be almost as old as the request, so a renewal restarts the TTL. The renewal
       // also waits for a synchronous standby, which a cancelled grant may not have reached.
       sent = Clock.now();
-      isGranted = renew(sent + timeouts.confirmTimeout());
+      isGranted = renew(sent + timeouts.confirmTimeout(), response.value());
     }
     if (isGranted) {
       tenure.grant(response.value(), response.statements(), began);
       tenures.hold(tenure, sent);
     } else if (mayHold && !tenure.isSingle()) { // Some of the names may still be held.
       executeOnce(responseDeadline(Clock.now()),
-          Statements.RELEASE_SEVERAL, tenure.array(), tenure.owner, null);
+          Sql.RELEASE_ALL, tenure.array(), tenure.owner, null, null);
     }
     mayHold = isGranted;
     return isGranted;
   }
 
-  private boolean renew(long deadline) throws SQLException, InterruptedException {
-    String subject = tenure.subject();
-    return (Boolean) (tenure.isSingle()
-        ? executeOnce(deadline, Statements.RENEW, subject, tenure.owner, tenure.ttl())
-        : executeOnce(deadline, Statements.RENEW_ALL,
-            subject, tenure.owner, tenure.ttl(), subject));
+  private boolean renew(long deadline, Object granted) throws SQLException, InterruptedException {
+    List<Object> tokens = granted instanceof Object[] several ? List.of(several) : List.of(granted);
+    return (Boolean) executeOnce(deadline, Sql.RENEW,
+        tenure.array(), tenure.owner, tenure.ttl(), Statements.array(tokens));
   }
 
-  private Object executeOnce(long deadline, String statement, Object... values)
+  private Object executeOnce(long deadline, Sql statement, Object... values)
       throws SQLException, InterruptedException {
     int seconds = timeouts.renewalConnectTimeout();
     return tenure.components.calls.use(Purpose.CALL, deadline, seconds, session -> {

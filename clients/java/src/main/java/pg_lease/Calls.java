@@ -66,7 +66,7 @@ final class Calls {
   }
 
   /** Retries a statement until the server responds or the deadline passes. */
-  Object executeWithRetry(long until, Timeouts timeouts, String statement, Object... values)
+  Object executeWithRetry(long until, Timeouts timeouts, Sql statement, Object... values)
       throws SQLException, InterruptedException {
     Backoff backoff = new Backoff(Timeouts.SHORT_BACKOFF);
     return retry(() -> until, error -> backoff.next("run a lease statement", error, until), () -> {

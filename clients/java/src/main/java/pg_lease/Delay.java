@@ -89,7 +89,7 @@ final class Delay {
     }
     long until = Clock.now() + tenure.timeouts.attemptTimeout();
     Row now = Row.of(tenure.components.calls
-        .executeWithRetry(until, tenure.timeouts, Statements.ROW, tenure.subject()));
+        .executeWithRetry(until, tenure.timeouts, Sql.LEASE_HISTORY, tenure.subject()));
     boolean wasReleased = beforeAttempt.isHeld && now.takeovers == beforeAttempt.takeovers;
     return now.grants <= beforeAttempt.grants + 1 && !wasReleased;
   }
@@ -105,11 +105,11 @@ final class Delay {
   }
 
   private Row read(Session session, long until) throws SQLException {
-    Privileges privileges = session.statements(until).privileges;
+    Statements statements = session.statements(until);
     try {
-      return Row.of(session.execute(until, Statements.ROW, tenure.subject()).value());
+      return Row.of(session.execute(until, Sql.LEASE_HISTORY, tenure.subject()).value());
     } catch (SQLException error) {
-      throw Errors.has(error, "42501") ? privileges.refusalOfView(error) : error;
+      throw Errors.has(error, "42501") ? statements.refusalOfView(error) : error;
     }
   }
 
@@ -126,10 +126,10 @@ final class Delay {
   /** What the view leases shows about the lease. */
   private record Row(boolean isHeld, long grants, long takeovers, double unchangedSeconds) {
     static Row of(Object result) {
-      String[] columns = (String[]) result;
+      Object[] columns = (Object[]) result;
       return columns == null ? new Row(false, 0, 0, Double.POSITIVE_INFINITY)
-          : new Row(columns[0].equals("held"), Long.parseLong(columns[1]),
-              Long.parseLong(columns[2]), Double.parseDouble(columns[3]));
+          : new Row(columns[0].equals("held"), (Long) columns[1], (Long) columns[2],
+              (Double) columns[3]);
     }
   }
 }

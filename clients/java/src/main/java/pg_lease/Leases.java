@@ -221,7 +221,7 @@ public final class Leases implements AutoCloseable {
    *     still have been released.
    */
   public List<String> releaseAll(String owner) throws SQLException, InterruptedException {
-    return List.of((String[]) execute(Statements.RELEASE_ALL, owner));
+    return List.of((String[]) execute(Sql.RELEASE_OWNER, owner));
   }
 
   /** Returns a reentrant lock for the lease, without acquiring it. */
@@ -255,7 +255,7 @@ public final class Leases implements AutoCloseable {
   }
 
   /** Sends a statement that belongs to no tenure, and retries it for up to 10 seconds. */
-  Object execute(String statement, Object... values) throws SQLException, InterruptedException {
+  Object execute(Sql statement, Object... values) throws SQLException, InterruptedException {
     waits.checkOpen();
     long until = Clock.now() + Timeouts.STATEMENT_TIMEOUT;
     return provider.current().calls.executeWithRetry(until, Timeouts.DEFAULT, statement, values);

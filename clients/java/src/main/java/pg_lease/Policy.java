@@ -151,9 +151,10 @@ final class Policy {
 
   /** Reads the CONNECTION LIMIT, and compares it with the open connections of all processes. */
   void checkLimit(Session session, Hikari pool, long until) throws SQLException {
-    Integer limit = (Integer) session.lookUp(until, Statements.CONNECTION_LIMIT);
-    history.isLimitTight =
-        limit != null && !session.hasRow(until, Statements.IS_LIMIT_GENEROUS, pool.unopened());
+    Integer limit = (Integer) session.lookUp(until, Sql.CONNECTION_LIMIT);
+    history.isLimitTight = limit != null
+        && !(session.lookUp(until, Sql.FREE_SLOTS, 50) instanceof Long belowHalf
+            && belowHalf >= pool.unopened());
     history.limit = limit;
   }
 

@@ -227,7 +227,7 @@ final class Pool extends Source {
   /** Returns the session once it has responded, or closes it after an error. */
   private static Session check(Session borrowed) throws SQLException {
     try {
-      borrowed.lookUp(Clock.now() + Timeouts.STATEMENT_TIMEOUT, Statements.BACKEND);
+      borrowed.lookUp(Clock.now() + Timeouts.STATEMENT_TIMEOUT, Sql.BACKEND_PID);
       return borrowed;
     } catch (SQLException error) {
       borrowed.disconnect();

@@ -26,7 +26,7 @@ final class Records {
   }
 
   /** Retries a statement until the server responds or the deadline passes. */
-  Object executeWithRetry(String statement, Object... values)
+  Object executeWithRetry(Sql statement, Object... values)
       throws SQLException, InterruptedException {
     return tenure.components.calls.retry(deadline, this::nextAttempt,
         () -> executeOnce(/* mustNotWait= */ false, statement, values));
@@ -36,7 +36,7 @@ final class Records {
    * Retries the start of a run. A start that is in doubt may have used up an attempt of the run, so
    * it is sent once more after an interrupt. If that succeeds, the interrupt stays pending.
    */
-  Object executeStart(String statement, Object... values)
+  Object executeStart(Sql statement, Object... values)
       throws SQLException, InterruptedException {
     try {
       return executeWithRetry(statement, values);
@@ -57,7 +57,7 @@ final class Records {
   }
 
   /** Sends a statement once. It also refuses to wait for a lock if the table seems to be locked. */
-  Object executeOnce(boolean mustNotWait, String statement, Object... values)
+  Object executeOnce(boolean mustNotWait, Sql statement, Object... values)
       throws SQLException, InterruptedException {
     Calls calls = tenure.components.calls;
     long until = Math.min(deadline.getAsLong(), Clock.now() + tenure.timeouts.attemptTimeout());

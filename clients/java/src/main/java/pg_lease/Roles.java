@@ -45,9 +45,10 @@ final class Roles {
 
   private static Map<Tenure, String> query(Session session, long until, List<Tenure> tenures,
       boolean includesOwnRole) throws SQLException {
-    Object[] roles = (Object[]) session.execute(until, Statements.ROLES, includesOwnRole,
+    Object[] roles = (Object[]) session.execute(until, Sql.HOLDER_ROLES,
         Statements.array(tenures, tenure -> tenure.names.get(0)),
-        Statements.array(tenures, tenure -> tenure.tokens.get(tenure.names.get(0)))).value();
+        Statements.array(tenures, tenure -> tenure.tokens.get(tenure.names.get(0))),
+        includesOwnRole).value();
     Map<Tenure, String> reasons = new HashMap<>();
     for (int i = 0; i < roles.length; i++) {
       if (roles[i] != null) {

@@ -176,7 +176,7 @@ class DelayedTaskTest extends FailoverFixture {
     Leases machine = closing(new Leases(url.replace("=postgres", "=app"), null, null));
     String message =
         assertThrows(IllegalStateException.class, () -> runs(machine, "hidden", 0)).getMessage();
-    assertTrue(message.endsWith("run GRANT SELECT ON public.leases TO app"), message);
+    assertTrue(message.endsWith("run GRANT SELECT ON public.leases TO \"app\";"), message);
   }
 
   @Test

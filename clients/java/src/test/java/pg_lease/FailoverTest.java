@@ -7,7 +7,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
-import java.sql.SQLException;
 import java.sql.Timestamp;
 import java.time.Duration;
 import java.time.Instant;
@@ -34,16 +33,6 @@ class FailoverTest extends FailoverFixture {
     assertTrue(periodic.get());
     assertEquals(true, sql(url, "SELECT period_end < acquired_at AND expiry <= period_end + '30 s'"
         + " FROM lease_runs JOIN leases USING (name) WHERE name = 'periodic'"));
-  }
-
-  @Test
-  void waitFailsAlsoForRoleThatMayOnlyWait() throws Exception {
-    failOver(30);
-    sql(url, "REVOKE EXECUTE ON FUNCTION lease_try, lease_try_each FROM PUBLIC");
-    Leases machine = closing(new Leases(url.replace("=postgres", "=app"), null, null));
-    SQLException error = assertThrows(SQLException.class,
-        () -> machine.run("a", OPTIONS.waitFor(Duration.ofMillis(200)), NEVER));
-    assertEquals("57P03", error.getSQLState());
   }
 
   @Test

@@ -1,0 +1,157 @@
+// Code generated from clients/statements.sql. DO NOT EDIT.
+
+package pg_lease;
+
+enum Sql {
+
+// inspect_connection()
+INSPECT_CONNECTION("SELECT CASE WHEN n.oid IS NULL THEN 'lease is not installed in this database: run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL' WHEN f.is_supported IS NOT TRUE THEN 'the database needs lease 1.3 or later: run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql' END AS problem, pg_catalog.quote_ident(n.nspname) AS schema, pg_catalog.current_database() AS database, CURRENT_USER AS role, pg_catalog.pg_backend_pid() AS pid, 'the role lacks privileges: run GRANT EXECUTE ON FUNCTION ' OPERATOR(pg_catalog.||) f.denied_for_lease OPERATOR(pg_catalog.||) pg_catalog.format(' TO %I;', CURRENT_USER) AS refusal, 'the role lacks privileges: run GRANT EXECUTE ON FUNCTION ' OPERATOR(pg_catalog.||) f.denied_for_run OPERATOR(pg_catalog.||) pg_catalog.format(' TO %I;', CURRENT_USER) AS run_refusal, f.allowed OPERATOR(pg_catalog.@>) '{lease_try_each, lease_release_each}' AS may_batch, EXISTS (SELECT FROM pg_catalog.pg_proc WHERE proname OPERATOR(pg_catalog.=) 'lease_release' AND pronamespace OPERATOR(pg_catalog.=) n.oid AND proowner OPERATOR(pg_catalog.=) (SELECT nspowner FROM pg_catalog.pg_namespace WHERE nspname OPERATOR(pg_catalog.=) 'lease_internal') AND 'search_path=lease_internal, pg_temp' OPERATOR(pg_catalog.=) ANY (proconfig)) AND EXISTS (SELECT FROM pg_catalog.pg_proc WHERE proname OPERATOR(pg_catalog.=) 'release_async' AND pronamespace OPERATOR(pg_catalog.=) (SELECT oid FROM pg_catalog.pg_namespace WHERE nspname OPERATOR(pg_catalog.=) 'lease_internal') AND pg_catalog.has_schema_privilege(pronamespace, 'USAGE') AND pg_catalog.has_function_privilege(oid, 'EXECUTE')) AS may_release_async, f.allowed OPERATOR(pg_catalog.@>) '{lease_poll, lease_try, lease_acquire}' AS may_poll_one, f.allowed OPERATOR(pg_catalog.@>) '{lease_poll_all, lease_try, lease_acquire_all}' AS may_poll_all FROM (SELECT) AS one_row LEFT JOIN pg_catalog.pg_namespace AS n ON n.oid OPERATOR(pg_catalog.=) COALESCE( (SELECT extnamespace FROM pg_catalog.pg_extension WHERE extname OPERATOR(pg_catalog.=) 'lease'), (SELECT pronamespace FROM pg_catalog.pg_proc WHERE proname OPERATOR(pg_catalog.=) 'lease_try' AND proowner OPERATOR(pg_catalog.=) (SELECT nspowner FROM pg_catalog.pg_namespace WHERE nspname OPERATOR(pg_catalog.=) 'lease_internal') AND 'search_path=lease_internal, pg_temp' OPERATOR(pg_catalog.=) ANY (proconfig) LIMIT 1), (SELECT pronamespace FROM pg_catalog.pg_proc WHERE oid OPERATOR(pg_catalog.=) pg_catalog.to_regprocedure('lease_try(pg_catalog.text, pg_catalog.text, interval)'))), LATERAL (SELECT pg_catalog.bool_or(name OPERATOR(pg_catalog.=) 'lease_try_each') AS is_supported, pg_catalog.string_agg(for_grant, ', ') FILTER (WHERE NOT is_allowed AND need OPERATOR(pg_catalog.=) 'lease') AS denied_for_lease, pg_catalog.string_agg(for_grant, ', ') FILTER (WHERE NOT is_allowed AND need IS NOT NULL) AS denied_for_run, COALESCE(pg_catalog.array_agg(name) FILTER (WHERE is_allowed), '{}') AS allowed FROM (SELECT r.name, r.need, p.is_allowed, pg_catalog.format(CASE WHEN p.count OPERATOR(pg_catalog.=) 1 THEN '%I.%s' ELSE '%I.%s(%s)' END, n.nspname, r.name, r.arguments) AS for_grant FROM (VALUES ('lease_token', 'text, text', 'lease'), ('lease_recovery_end', '', 'lease'), ('lease_renew', 'text, text, interval, bigint', 'lease'), ('lease_renew_each', 'text[], text[], interval[], bigint[]', 'lease'), ('lease_release', 'text, text, interval, bigint', 'lease'), ('lease_release_nowait', 'text, text, interval, bigint', 'lease'), ('lease_run_finish', 'text, bigint, boolean, text', 'run'), ('lease_fence', 'text, bigint', 'run'), ('dist_lock_prepare_write', 'text, bigint', 'run'), ('lease_try', 'text, text, interval', NULL), ('lease_try_each', 'text[], text[], interval[]', NULL), ('lease_release_each', 'text[], text[], interval[]', NULL), ('lease_acquire', 'text, text, interval, interval, bigint', NULL), ('lease_acquire_all', 'text[], text, interval, interval, bigint[]', NULL), ('lease_poll', 'text, text, interval, bigint', NULL), ('lease_poll_all', 'text[], text, interval', NULL)) AS r (name, arguments, need), LATERAL (SELECT pg_catalog.count(*), pg_catalog.bool_or(pg_catalog.has_function_privilege(oid, 'EXECUTE')) FILTER (WHERE pg_catalog.replace(pg_catalog.oidvectortypes(proargtypes), 'pg_catalog.', '') OPERATOR(pg_catalog.=) r.arguments) AS is_allowed FROM pg_catalog.pg_proc WHERE pronamespace OPERATOR(pg_catalog.=) n.oid AND proname OPERATOR(pg_catalog.=) r.name::pg_catalog.name) AS p WHERE p.is_allowed IS NOT NULL) AS privileges) AS f"),
+
+// is_writable()
+IS_WRITABLE("/*NO LOAD BALANCE*/ SELECT NOT pg_catalog.current_setting('transaction_read_only')::boolean"),
+
+// connection_limit()
+CONNECTION_LIMIT("SELECT pg_catalog.min(l.slots) FROM (SELECT rolconnlimit, true FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) SESSION_USER UNION ALL SELECT datconnlimit, false FROM pg_catalog.pg_database WHERE datname OPERATOR(pg_catalog.=) pg_catalog.current_database()) AS l (slots, is_of_role) WHERE l.slots OPERATOR(pg_catalog.>=) 0"),
+
+// free_slots(max_usage bigint)
+FREE_SLOTS("SELECT pg_catalog.min(((l.slots OPERATOR(pg_catalog.*) ?::bigint) OPERATOR(pg_catalog./) 100) OPERATOR(pg_catalog.-) ( SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND leader_pid IS NULL AND CASE WHEN l.is_of_role THEN usename OPERATOR(pg_catalog.=) SESSION_USER ELSE datname OPERATOR(pg_catalog.=) pg_catalog.current_database() END)) FROM (SELECT rolconnlimit, true FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) SESSION_USER UNION ALL SELECT datconnlimit, false FROM pg_catalog.pg_database WHERE datname OPERATOR(pg_catalog.=) pg_catalog.current_database()) AS l (slots, is_of_role) WHERE l.slots OPERATOR(pg_catalog.>=) 0", 0),
+
+// has_spare_slots(pid bigint, max_usage bigint)
+HAS_SPARE_SLOTS("SELECT pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) ?::bigint AND NOT EXISTS (SELECT FROM (SELECT rolconnlimit, true FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) SESSION_USER UNION ALL SELECT datconnlimit, false FROM pg_catalog.pg_database WHERE datname OPERATOR(pg_catalog.=) pg_catalog.current_database()) AS l (slots, is_of_role) WHERE l.slots OPERATOR(pg_catalog.>=) 0) AND ((SELECT pg_catalog.sum(pg_catalog.pg_stat_get_db_numbackends(oid)) FROM pg_catalog.pg_database) OPERATOR(pg_catalog.*) 100) OPERATOR(pg_catalog.<) (pg_catalog.current_setting('max_connections')::bigint OPERATOR(pg_catalog.*) ?::bigint)", 0, 1),
+
+// try_one(name text, owner text, ttl interval)
+TRY_ONE("SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), CASE WHEN @.lease_try(?::pg_catalog.text, ?::pg_catalog.text, ?::interval) THEN @.lease_token(?::pg_catalog.text, ?::pg_catalog.text) END", 0, 1, 2, 0, 1),
+
+// try_all(names text[], owner text, ttl interval)
+TRY_ALL("SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), @.lease_try_all(?::pg_catalog.text[], ?::pg_catalog.text, ?::interval)", 0, 1, 2),
+
+// recovery_left()
+RECOVERY_LEFT("SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), NULL"),
+
+// wait_one(name text, owner text, ttl interval, wait interval)
+WAIT_ONE("CALL @.lease_acquire(owner => ?::pg_catalog.text, ttl => ?::interval, wait => ?::interval, name => ?::pg_catalog.text)", 1, 2, 3, 0),
+
+// wait_all(names text[], owner text, ttl interval, wait interval)
+WAIT_ALL("CALL @.lease_acquire_all(owner => ?::pg_catalog.text, ttl => ?::interval, wait => ?::interval, names => ?::pg_catalog.text[])", 1, 2, 3, 0),
+
+// poll_each(names text[], owners text[], ttls interval[])
+POLL_EACH("WITH polls AS MATERIALIZED ( SELECT p.token, p.position FROM UNNEST(?::pg_catalog.text[], ?::pg_catalog.text[], ?::interval[]) AS t (name, owner, ttl), @.lease_poll(t.name, t.owner, t.ttl) AS p) SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), ARRAY(SELECT COALESCE(p.token, 0) FROM polls AS p), ARRAY(SELECT COALESCE(p.position, 0) FROM polls AS p)", 0, 1, 2),
+
+// poll_all(names text[], owner text, ttl interval)
+POLL_ALL("WITH poll AS MATERIALIZED (SELECT p.tokens, p.position FROM @.lease_poll_all(?::pg_catalog.text[], ?::pg_catalog.text, ?::interval) AS p) SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), (SELECT p.tokens FROM poll AS p), (SELECT p.position FROM poll AS p)", 0, 1, 2),
+
+// check_keep(keep interval)
+CHECK_KEEP("SELECT @.lease_renew('pg_lease', 'pg_lease', ?::interval, 0::bigint)", 0),
+
+// renew(names text[], owner text, ttl interval, tokens bigint[])
+RENEW("SELECT pg_catalog.bool_and(@.lease_renew(t.name, ?::pg_catalog.text, ?::interval, t.token)) IS NOT FALSE FROM UNNEST(?::pg_catalog.text[], ?::bigint[]) AS t (name, token)", 1, 2, 0, 3),
+
+// renew_each(names text[], owners text[], ttls interval[], tokens bigint[])
+RENEW_EACH("SELECT @.lease_renew_each(?::pg_catalog.text[], ?::pg_catalog.text[], ?::interval[], ?::bigint[])", 0, 1, 2, 3),
+
+// holder_roles(names text[], tokens bigint[], includes_own boolean)
+HOLDER_ROLES("SELECT ARRAY(SELECT (SELECT l.role::pg_catalog.text FROM @.leases AS l WHERE l.name OPERATOR(pg_catalog.=) t.name AND l.token OPERATOR(pg_catalog.=) t.token AND l.state OPERATOR(pg_catalog.=) 'held' AND (?::boolean OR pg_catalog.pg_has_role(pg_catalog.to_regrole(pg_catalog.quote_ident(l.role)), 'USAGE') IS NOT TRUE)) FROM UNNEST(?::pg_catalog.text[], ?::bigint[]) AS t (name, token))", 2, 0, 1),
+
+// fence_one(name text, token bigint)
+FENCE_ONE("SELECT @.lease_fence(?::pg_catalog.text, ?::bigint) IS NULL", 0, 1),
+
+// fence_all(names text[], tokens bigint[])
+FENCE_ALL("SELECT @.lease_fence(t.name, t.token) IS NULL FROM UNNEST(?::pg_catalog.text[], ?::bigint[]) AS t (name, token)", 0, 1),
+
+// fence_one_with_xid(name text, token bigint)
+FENCE_ONE_WITH_XID("SELECT pg_catalog.pg_current_xact_id()::pg_catalog.text FROM @.lease_fence(?::pg_catalog.text, ?::bigint)", 0, 1),
+
+// fence_all_with_xid(names text[], tokens bigint[])
+FENCE_ALL_WITH_XID("SELECT pg_catalog.min(pg_catalog.pg_current_xact_id()::pg_catalog.text) FROM UNNEST(?::pg_catalog.text[], ?::bigint[]) AS t (name, token), @.lease_fence(t.name, t.token)", 0, 1),
+
+// run_finish_with_xid(name text, token bigint, detail text)
+RUN_FINISH_WITH_XID("SELECT pg_catalog.pg_current_xact_id()::pg_catalog.text FROM @.lease_run_finish(?::pg_catalog.text, ?::bigint, true, ?::pg_catalog.text)", 0, 1, 2),
+
+// set_note(names text[], tokens bigint[], owner text, note text)
+SET_NOTE("SELECT 1 AS refused FROM UNNEST(?::pg_catalog.text[], ?::bigint[]) AS t (name, token) WHERE NOT @.lease_set_note(t.name, ?::pg_catalog.text, ?::pg_catalog.text, t.token)", 0, 1, 2, 3),
+
+// hand_over(name text, owner text, successor text, token bigint)
+HAND_OVER("SELECT CASE WHEN @.lease_hand_over(?::pg_catalog.text, ?::pg_catalog.text, ?::pg_catalog.text, ?::bigint) THEN 'handed over' WHEN @.lease_token(?::pg_catalog.text, ?::pg_catalog.text) OPERATOR(pg_catalog.=) ?::bigint THEN 'held' ELSE 'ended' END AS outcome", 0, 1, 2, 3, 0, 1, 3),
+
+// release_one(name text, owner text, token bigint, keep interval)
+RELEASE_ONE("SELECT @.lease_release_nowait(?::pg_catalog.text, ?::pg_catalog.text, ?::interval, ?::bigint)", 0, 1, 3, 2),
+
+// release_all(names text[], owner text, tokens bigint[], keep interval)
+RELEASE_ALL("SELECT pg_catalog.bool_and(@.lease_release_nowait(t.name, ?::pg_catalog.text, ?::interval, t.token)) IS NOT FALSE FROM UNNEST(?::pg_catalog.text[], ?::bigint[]) AS t (name, token)", 1, 3, 0, 2),
+
+// release_one_async(name text, owner text, token bigint)
+RELEASE_ONE_ASYNC("SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async(ARRAY[?::pg_catalog.text], ARRAY[?::pg_catalog.text], ARRAY[?::bigint], false))", 0, 1, 2),
+
+// release_all_async(names text[], owner text, tokens bigint[])
+RELEASE_ALL_ASYNC("SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async(?::pg_catalog.text[], pg_catalog.array_fill(?::pg_catalog.text::pg_catalog.text, ARRAY[pg_catalog.cardinality(?::pg_catalog.text[])]), ?::bigint[], false))", 0, 1, 0, 2),
+
+// release_owner(owner text)
+RELEASE_OWNER("SELECT @.lease_release_all(?::pg_catalog.text)", 0),
+
+// is_open(xid xid8)
+IS_OPEN("SELECT CASE WHEN pg_catalog.age(?::pg_catalog.xid8::pg_catalog.xid) OPERATOR(pg_catalog.>) 0 THEN pg_catalog.pg_xact_status(?::pg_catalog.xid8) OPERATOR(pg_catalog.=) 'in progress' END", 0, 0),
+
+// try_each(names text[], owners text[], ttls interval[])
+TRY_EACH("SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), @.lease_try_each(?::pg_catalog.text[], ?::pg_catalog.text[], ?::interval[])", 0, 1, 2),
+
+// release_each(released text[], holders text[], keeps interval[])
+RELEASE_EACH("SELECT @.lease_release_each(?::pg_catalog.text[], ?::pg_catalog.text[], ?::interval[])", 0, 1, 2),
+
+// release_each_async(released text[], holders text[])
+RELEASE_EACH_ASYNC("SELECT lease_internal.release_async(?::pg_catalog.text[], ?::pg_catalog.text[], NULL, true)", 0, 1),
+
+// release_and_try_each(released text[], holders text[], keeps interval[], names text[], owners text[], ttls interval[])
+RELEASE_AND_TRY_EACH("SELECT pg_catalog.date_part('epoch', @.lease_recovery_end() OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()), pg_catalog.array_cat(@.lease_release_each(?::pg_catalog.text[], ?::pg_catalog.text[], ?::interval[]), @.lease_try_each(?::pg_catalog.text[], ?::pg_catalog.text[], ?::interval[]))", 0, 1, 2, 3, 4, 5),
+
+// run_check(name text, every interval, zone text, start interval, attempts integer, key text)
+RUN_CHECK("SELECT due, key, warning, overlap FROM @.lease_run_check(?::pg_catalog.text, ?::interval, ?::pg_catalog.text, ?::interval, ?::integer, ?::pg_catalog.text)", 0, 1, 2, 3, 4, 5),
+
+// run_start(name text, every interval, zone text, start interval, attempts integer, key text, owner text)
+RUN_START("SELECT @.lease_run_start_per(?::pg_catalog.text, ?::pg_catalog.text, ?::interval, ?::pg_catalog.text, ?::interval, ?::integer, ?::pg_catalog.text)", 0, 6, 1, 2, 3, 4, 5),
+
+// run_finish(name text, token bigint, succeeded boolean, detail text)
+RUN_FINISH("SELECT @.lease_run_finish(?::pg_catalog.text, ?::bigint, ?::boolean, ?::pg_catalog.text) IS NULL", 0, 1, 2, 3),
+
+// run_state(name text, key text, token bigint)
+RUN_STATE("SELECT state FROM @.lease_runs WHERE name OPERATOR(pg_catalog.=) ?::pg_catalog.text AND key OPERATOR(pg_catalog.=) ?::pg_catalog.text AND token OPERATOR(pg_catalog.=) ?::bigint", 0, 1, 2),
+
+// run_is_pending(name text, key text, attempts integer, delay interval)
+RUN_IS_PENDING("SELECT @.lease_run_due(?::pg_catalog.text, ?::pg_catalog.text, ?::integer) AND COALESCE( (SELECT pg_catalog.bool_and(r.key OPERATOR(pg_catalog.<>) ?::pg_catalog.text) FROM @.lease_runs AS r WHERE r.name OPERATOR(pg_catalog.=) ?::pg_catalog.text AND r.succeeded IS NULL AND r.state OPERATOR(pg_catalog.=) 'running'), NOT EXISTS (SELECT FROM @.leases AS l WHERE l.name OPERATOR(pg_catalog.=) ?::pg_catalog.text AND l.state OPERATOR(pg_catalog.=) ANY ('{held,cooling}') AND l.acquired_at OPERATOR(pg_catalog.<) (pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) ?::interval)))", 0, 1, 2, 1, 0, 0, 3),
+
+// nowait_condition()
+NOWAIT_CONDITION("pg_catalog.set_config('lock_timeout', '10ms', true) IS NOT NULL"),
+
+// free_leases()
+FREE_LEASES("SELECT pg_catalog.count(*) FILTER (WHERE CASE WHEN owner IS NULL THEN @.lease_reopen(name) ELSE @.lease_release(name, owner) END) FROM (SELECT name, owner FROM @.leases WHERE state OPERATOR(pg_catalog.=) ANY ('{held,cooling}') AND COALESCE(pg_catalog.pg_has_role(pg_catalog.to_regrole(pg_catalog.quote_ident(role)), 'USAGE'), COALESCE(owner, last_owner) IS NOT NULL) LIMIT 250) AS l"),
+
+// forget_runs()
+FORGET_RUNS("SELECT pg_catalog.count(@.lease_run_forget(name, key)) FROM (SELECT DISTINCT name, key FROM @.lease_runs WHERE owner IS NOT NULL) AS r"),
+
+// cancel_wait(tag text)
+CANCEL_WAIT("SELECT CASE WHEN CASE WHEN CURRENT_USER OPERATOR(pg_catalog.=) SESSION_USER THEN true ELSE pg_catalog.set_config('role', 'none', true) IS NOT NULL END THEN (SELECT pg_catalog.count(pg_catalog.pg_cancel_backend(pid)) FROM pg_catalog.pg_stat_activity WHERE state OPERATOR(pg_catalog.=) 'active' AND pg_catalog.starts_with(query, 'CALL') AND pg_catalog.strpos(query, ?::pg_catalog.text) OPERATOR(pg_catalog.>) 0) END", 0),
+
+// may_be_waiting(tag text)
+MAY_BE_WAITING("SELECT CASE WHEN CASE WHEN CURRENT_USER OPERATOR(pg_catalog.=) SESSION_USER THEN true ELSE pg_catalog.set_config('role', 'none', true) IS NOT NULL END THEN pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT FROM pg_catalog.pg_stat_activity WHERE state OPERATOR(pg_catalog.=) 'active' AND pg_catalog.starts_with(query, 'CALL') AND pg_catalog.strpos(query, ?::pg_catalog.text) OPERATOR(pg_catalog.>) 0) OR NOT EXISTS (SELECT FROM pg_catalog.pg_stat_activity WHERE state OPERATOR(pg_catalog.=) 'active' AND pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()) END", 0),
+
+// run_is_locked(name text, token bigint)
+RUN_IS_LOCKED("SELECT EXISTS (SELECT FROM @.dist_lock_held_run AS r WHERE r.name OPERATOR(pg_catalog.=) ?::pg_catalog.text AND r.token OPERATOR(pg_catalog.=) ?::bigint AND r.succeeded IS NULL) AND NOT EXISTS (SELECT FROM @.dist_lock_held_run AS r WHERE r.name OPERATOR(pg_catalog.=) ?::pg_catalog.text AND r.token OPERATOR(pg_catalog.=) ?::bigint AND r.succeeded IS NULL FOR NO KEY UPDATE SKIP LOCKED)", 0, 1, 0, 1),
+
+// backend_pid()
+BACKEND_PID("SELECT pg_catalog.pg_backend_pid()"),
+
+// check_each(names text[], owners text[], tokens bigint[])
+CHECK_EACH("SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN ARRAY( SELECT (@.lease_token(t.name, t.owner) OPERATOR(pg_catalog.=) t.token) IS TRUE FROM UNNEST(?::pg_catalog.text[], ?::pg_catalog.text[], ?::bigint[]) AS t (name, owner, token)) END", 0, 1, 2),
+
+// lease_history(name text)
+LEASE_HISTORY("SELECT state, grants, takeovers, pg_catalog.date_part('epoch', pg_catalog.clock_timestamp()) OPERATOR(pg_catalog.-) pg_catalog.date_part('epoch', GREATEST(acquired_at, CASE WHEN state OPERATOR(pg_catalog.=) ANY ('{cooling,free}') THEN expiry END, '-infinity')) FROM @.leases WHERE name OPERATOR(pg_catalog.=) ?::pg_catalog.text", 0),
+
+;
+
+final String text;
+final int[] positions; // Each question mark stands for the value at that position.
+
+Sql(String text, int... positions) {
+  this.text = text;
+  this.positions = positions;
+}
+}
