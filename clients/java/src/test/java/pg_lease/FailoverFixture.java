@@ -2,6 +2,10 @@ package pg_lease;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
+import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
+
 /** What the tests with a promoted standby share. */
 abstract class FailoverFixture extends Fixture {
   static final String PERIOD = "the server grants no leases for another ";
@@ -18,7 +22,7 @@ abstract class FailoverFixture extends Fixture {
     assertInPeriod();
   }
 
-  final void setPeriod(int seconds) throws Exception {
+  private void setPeriod(int seconds) throws Exception {
     if (sql(url, "SELECT to_regnamespace('lease_internal')") != null) {
       sql(url, "CALL lease_internal.configure('failover_grace', '" + seconds + " s')");
     } else {
@@ -38,6 +42,18 @@ abstract class FailoverFixture extends Fixture {
 
   final Leases machine() {
     return closing(new Leases(url, null, null));
+  }
+
+  /** Lets ShedLock execute a task that takes no time, and returns whether it has run. */
+  static boolean runs(Leases machine, String name, int least) {
+    AtomicBoolean hasRun = new AtomicBoolean();
+    new DefaultLockingTaskExecutor(new LeaseLockProvider(machine))
+        .executeWithLock((Runnable) () -> hasRun.set(true), task(name, 30, least));
+    return hasRun.get();
+  }
+
+  static Future<Boolean> start(Leases machine, String name, int least) {
+    return Background.start(() -> runs(machine, name, least));
   }
 
   final void awaitDelay(String name) throws Exception {

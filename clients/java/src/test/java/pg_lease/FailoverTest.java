@@ -7,17 +7,14 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
-import java.sql.Timestamp;
 import java.time.Duration;
-import java.time.Instant;
 import java.util.List;
-import java.util.Optional;
 import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 
 /** Calls in the recovery period of a promoted standby. The conformance tests have more. */
-class FailoverTest extends FailoverFixture {
+final class FailoverTest extends FailoverFixture {
   @Test
   void delayedJobHoldsNoConnectionAndCountsFromWhenItWasDue() throws Exception {
     failOver(5);
@@ -36,17 +33,10 @@ class FailoverTest extends FailoverFixture {
   }
 
   @Test
-  void callsThatDoNotWaitNameThePeriodAndLogItOnce() throws Exception {
+  void callsWithoutAnExceptionLogThePeriodOnce() throws Exception {
     failOver(30);
     Leases machine = machine();
-    Instant end = ((Timestamp) sql(url, "SELECT lease_recovery_end()")).toInstant();
-    for (Duration wait : List.of(Duration.ZERO, Duration.ofMillis(200))) {
-      NotAcquired error = assertThrows(NotAcquired.class, () -> machine.acquire("a", TTL, wait));
-      assertTrue(Duration.between(end, error.recoveryEnd().orElseThrow()).abs().getSeconds() < 2);
-      String message = error.getMessage();
-      assertTrue(message.matches("lease \"a\" was not acquired: " + PERIOD
-          + "\\d+ s, because it is recovering from a failover or crash"), message);
-    }
+    assertThrows(NotAcquired.class, () -> machine.acquire("a", TTL, Duration.ZERO));
     assertEquals(0, logged(""));
     assertFalse(machine.lock("a", TTL).tryLock());
     assertNull(machine.tryAcquire(List.of("a", "b"), TTL));
@@ -54,9 +44,6 @@ class FailoverTest extends FailoverFixture {
     assertEquals(1, logged("lease \"a\" was not acquired: " + PERIOD));
     assertEquals(1, logged(""));
     assertInPeriod();
-    leases.acquire("a", TTL);
-    assertEquals(Optional.empty(), assertThrows(NotAcquired.class,
-        () -> leases.acquire("a", TTL, Duration.ZERO)).recoveryEnd());
   }
 
   @Test

@@ -1,0 +1,4 @@
+package pg_lease;
+
+/** Delayed ShedLock tasks with the hosted script's view leases. */
+final class FrozenTaskHostedTest extends FrozenTaskTest implements WithHostedScript {}
