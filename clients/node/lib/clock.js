@@ -25,6 +25,9 @@ function now() {
   return awake + suspended;
 }
 
+/** @param {number} step Tasks that sleep until the next multiple of the same step wake together. */
+const nextMultipleOf = (step) => (Math.floor(now() / step) + 1) * step;
+
 /** @type {Set<Alarm>} */
 const alarms = new Set();
 /** @type {NodeJS.Timeout | undefined} */
@@ -151,6 +154,7 @@ const sleepUnref = (until) => new Promise((resolve) => setTimeout(resolve, Math.
 exports.Alarm = Alarm;
 exports.Stop = Stop;
 exports.sleepUnref = sleepUnref;
+exports.nextMultipleOf = nextMultipleOf;
 exports.now = now;
 exports.settlesBy = settlesBy;
 exports.sleep = sleep;

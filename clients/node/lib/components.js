@@ -43,7 +43,7 @@ class Components {
   }
 
   /**
-   * Stops renewing the lease, and releases it if the server may still have it.
+   * Stops renewing the lease, and releases it if the server may still have it. A release also removes a place.
    *
    * @param {Tenure} tenure
    */
@@ -51,7 +51,7 @@ class Components {
     const keep = tenure.isDelivered ? tenure.timeouts.keep : undefined;
     tenure.startRelease();
     const renewal = this.renewer.remove(tenure);
-    if (!tenure.mayHold) return Promise.resolve(tenure.end(now()));
+    if (!tenure.mayHold && !tenure.place) return Promise.resolve(tenure.end(now()));
     return renewal ? renewal.then(() => this.releases.release(tenure, keep)) : this.releases.release(tenure, keep);
   }
 }

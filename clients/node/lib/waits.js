@@ -1,7 +1,8 @@
-// Waits for a lease, either in the server's queue or, without a connection, by polling.
-// Invariant: only the first waiter for each name uses a connection, so that processes take turns.
+// Waits for a lease, either by blocking on a connection or by polling, which keeps a place in the same queue.
+// Invariant: only the first waiter for each name talks to the server, so that processes take turns.
 'use strict';
-const { now, sleep } = require('./clock.js');
+const { nextMultipleOf, now, sleep } = require('./clock.js');
+const { Place } = require('./place.js');
 const { Slots } = require('./slots.js');
 const { POLL_INTERVAL, SPARE_CHECK_INTERVAL, WAIT_SLACK, interval } = require('./timeouts.js');
 
@@ -11,11 +12,8 @@ const DEFAULT_SLOTS = 4; // This applies unless the option `waits` is set.
 const MAX_USAGE = 50; // Additional waiters connect only below this percentage of max_connections.
 /** These errors end a wait on a healthy server: a timeout, a serialization failure, or freeConnectionSlot(). */
 const INTERRUPTIONS = ['57014', '55P03', '40001'];
-const POLLING_WARNING =
-  "some waiters poll instead of joining the server's queue, to save connections: " +
-  'raise the option "waits" to let more of them queue';
 
-/** Each wait runs in its caller's task. A waiter needs a slot to use a connection, and polls until it has one. */
+/** Each wait runs in its caller's task. A waiter needs a slot to block on a connection, and polls until it has one. */
 class Waits {
   #connections;
   #limit;
@@ -25,11 +23,10 @@ class Waits {
   /** The number of waiters that are still connecting, which the server does not count yet. */
   #connecting = 0;
   #nextCheck = 0;
-  #hasWarned = false;
   /** @type {Map<string, Slots>} The queues inside this process, by lease names. */
   #queues = new Map();
   /**
-   * The waiters that have no slot, oldest first, each with the function that wakes it.
+   * The waiters that want a slot, oldest first, each with the function that wakes it.
    *
    * @type {Map<Tenure, (() => void) | undefined>}
    */
@@ -70,37 +67,44 @@ class Waits {
    * @param {() => Promise<boolean>} attempt
    */
   async wait(tenure, until, attempt) {
-    if (this.#usedSlots < this.#limit) this.#usedSlots++;
-    else this.#polling.set(tenure, undefined);
-    const began = now();
+    // Behind a pooler, a blocking waiter would occupy a server connection that the application needs.
+    const wantsSlot = tenure.isDirect || !tenure.mayPoll || !this.#mayGrow;
+    if (wantsSlot) this.#requestSlot(tenure);
+    // The first poll is immediate, because it determines the waiter's place.
+    let pollAt = tenure.mayPoll && !tenure.place ? now() : nextPollOf(tenure);
     try {
       while (now() < until) {
         tenure.stop.throwIfSet();
         if (this.#shouldCheckSpare(tenure)) await this.#assignSlotIfSpare(tenure);
-        if (!this.#polling.has(tenure) && !this.#connections.isSharing) {
+        if (wantsSlot && !this.#polling.has(tenure) && !this.#connections.isSharing) {
           if (await this.#waitOnServer(tenure, until, attempt)) return true;
-          continue;
+        } else if (await this.#pause(tenure, Math.min(pollAt, until))) {
+          if (await poll(tenure, attempt)) return true;
+          pollAt = nextPollOf(tenure);
         }
-        await this.#pause(tenure, until);
-        if (now() < until && this.#shouldCheckSpare(tenure)) continue;
-        if (await attempt()) return true;
-        if (now() > began + SPARE_CHECK_INTERVAL && this.#polling.has(tenure)) this.#warnOfPolling(tenure);
       }
       return false;
     } finally {
-      if (!this.#polling.delete(tenure)) this.#releaseSlot();
+      if (wantsSlot && !this.#polling.delete(tenure)) this.#releaseSlot();
     }
   }
 
   /**
-   * Sleeps until the next poll. All waiters wake at the same moment, so that their attempts share a batch.
+   * Sleeps until the next poll. Returns false if the waiter is woken early, to stop or to look for a slot.
    *
    * @param {Tenure} tenure
-   * @param {number} until
+   * @param {number} end
    */
-  #pause(tenure, until) {
-    const end = Math.min(until, (Math.floor(now() / POLL_INTERVAL) + 1) * POLL_INTERVAL);
-    return sleep(end, tenure.stop, (wake) => this.#polling.has(tenure) && this.#polling.set(tenure, wake));
+  async #pause(tenure, end) {
+    if (now() < end)
+      await sleep(end, tenure.stop, (wake) => this.#polling.has(tenure) && this.#polling.set(tenure, wake));
+    return now() >= end;
+  }
+
+  /** @param {Tenure} tenure */
+  #requestSlot(tenure) {
+    if (this.#usedSlots < this.#limit) this.#usedSlots++;
+    else this.#polling.set(tenure, undefined);
   }
 
   #releaseSlot() {
@@ -130,14 +134,6 @@ class Waits {
     const hasSpare = await this.#connections.use(tenure, (session, until) => checkSpare(session, until, tenure.stop));
     if (hasSpare) return this.#assignSlot(tenure);
     this.#nextCheck = now() + SPARE_CHECK_INTERVAL;
-    this.#warnOfPolling(tenure);
-  }
-
-  /** @param {Tenure} tenure */
-  #warnOfPolling(tenure) {
-    if (this.#hasWarned || !this.#mayGrow) return;
-    this.#hasWarned = true;
-    tenure.events.logThrottled('polled', POLLING_WARNING);
   }
 
   /** @param {import('./connections.js').Caller} caller */
@@ -159,7 +155,7 @@ class Waits {
       session = connections.idle.take() ?? (await this.#connect({ timeouts, stop, until: until + WAIT_SLACK }));
     } catch (error) {
       stop.throwIfSet();
-      const isGranted = await attempt(); // This throws during an outage.
+      const isGranted = await poll(tenure, attempt); // This throws during an outage.
       connections.noteConnectFailure(error);
       return isGranted;
     }
@@ -180,6 +176,20 @@ class Waits {
     }
   }
 }
+
+/**
+ * Makes an attempt that keeps a place, or a plain one if the database or the role does not allow that.
+ *
+ * @param {Tenure} tenure
+ * @param {() => Promise<boolean>} attempt
+ */
+function poll(tenure, attempt) {
+  if (tenure.mayPoll) tenure.place ??= new Place();
+  return attempt();
+}
+
+/** @param {Tenure} tenure */
+const nextPollOf = ({ place }) => place?.nextPoll() ?? nextMultipleOf(POLL_INTERVAL);
 
 /**
  * Returns false behind a pooler, whose limit the server does not know, and if the role cannot read the catalogs.

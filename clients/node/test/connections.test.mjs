@@ -178,8 +178,8 @@ test('the oldest name beyond the limit of waits gets the next free connection', 
   for (const name of names) await holdElsewhere(name);
   const runs = names.map((name) => own.run(name, { wait: Infinity }, () => {}));
   for (const name of names) {
-    await queued(name);
-    assert.equal(await sql("SELECT count(*) FROM lease_waiters WHERE kind = 'acquire'"), '1');
+    await until(`EXISTS (SELECT FROM lease_waiters WHERE name = '${name}' AND pid IS NOT NULL)`);
+    assert.equal(await sql("SELECT count(pid) FROM lease_waiters WHERE kind = 'acquire'"), '1');
     await breakLease(name);
   }
   assert.deepEqual(await Promise.all(runs), [true, true, true]);
