@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple
 
 from . import _timeouts as timeouts
 from ._clock import Latch, clock
-from ._db.session import Session
+from ._db.session import Server, Session
 from ._errors import Unanswered, Unconnected
 from ._steps import Step, Steps
 from ._timeouts import Timing
@@ -21,15 +21,17 @@ from ._timeouts import Timing
 # - deferred: Like holding, but it has met a lock, so it joins the end and stalls no other call.
 Stage = Literal["acquiring", "holding", "deferred"]
 SessionJob = Callable[[Session], str | None]
+# A waiter that does not block sends polls, which keep its place, or else retries, which keep none.
+ItemKind = Literal["attempt", "retry", "poll", "release"]
 
 
 class BatchItem(NamedTuple):
-    """An attempt or release of one lease, in the form that a batch needs."""
+    """An attempt, poll or release of one lease, in the form that a batch needs."""
 
     name: str
     owner: str
     time: str | None  # This is the TTL of an attempt, or the `keep` of a release.
-    kind: Literal["attempt", "poll", "release"]
+    kind: ItemKind
 
 
 class Call(Step):
@@ -63,7 +65,7 @@ class Call(Step):
         self.connect_timeout = usual if stage == "acquiring" else timing.renewal_connect_timeout
         self.since = clock()
         self.sent: float | None = None
-        self.schema = ""
+        self.server: Server | None = None  # The call was sent to this server.
         # This latch is set when another thread has finished the call's statements.
         self.completion: Latch | None = None
         # This process began to release the lease while this attempt for it was being sent.
@@ -107,7 +109,7 @@ class Call(Step):
         with self._lock:
             if self._is_over:
                 return False
-            self.sent, self.schema, self.completion = clock(), session.server.schema, completion
+            self.sent, self.server, self.completion = clock(), session.server, completion
             self._session = session if is_alone else None
             return True
 

@@ -18,6 +18,7 @@ from ._db.fence import FencedTransaction
 from ._db.statements import ONE, SEVERAL, Statements, elements
 from ._errors import ONE_ROLE, Error, one_line
 from ._events import History, Kind
+from ._place import Place
 from ._process import Process
 from ._recovery import RecoveryPeriod
 from ._runs import Run
@@ -77,6 +78,7 @@ class Tenure:
     was_used: bool = False  # The application received the lease.
     is_handed_over: bool = False
     may_hold: bool = False  # The server may have a lease for this owner.
+    place: Place | None = None  # The server may have a place for this owner.
     in_doubt: list[Call] = field(default_factory=list)  # These attempts may still be granted.
     releases_started: int = 0  # A signal can cause more than one release.
     release_is_running: bool = False  # A release has started, and will finish without its caller.
@@ -171,7 +173,7 @@ class Tenure:
         self.in_doubt.append(call)
 
     def note_grant(self, result: str, schema: str) -> None:
-        self.schema = schema
+        self.schema, self.place = schema, None  # A grant removes the place.
         if self.is_single:
             self.parameters["token"] = int(result)
         else:

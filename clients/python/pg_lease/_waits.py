@@ -2,7 +2,8 @@
 
 Invariant: callers that wait for the same names form a queue, and only the first of them contacts
 the server. The oldest queues each get a connection, and the others poll. Unless the application or
-its pool sets a limit, four queues get one, and more while the server has spare slots.
+its pool sets a limit, four queues get one, and more while the server has spare slots. Behind a
+pooler, waiters that can keep a place ask for a connection only if the application has set a limit.
 """
 
 import math
@@ -22,15 +23,9 @@ from ._timeouts import Timing
 _MIN_WAITS = 4
 _MAX_USAGE = 50  # Additional waiters connect only below this percentage of max_connections.
 
-_POLLED = (
-    "some waiters poll instead of joining the server's queue, to save connections"
-    " (at most {limit:.0f} for waiting)"
-)
-_BY_DEFAULT = f'{_POLLED}: raise the option "waits" to let more of them queue'
-_BY_POLICY = f"{_POLLED}: neither the pool nor the database has a connection to spare"
-_BY_GREENLETS = (
-    "psycopg2 blocks all greenlets of gevent or eventlet, so waiters poll instead of joining the"
-    " server's queue: use psycogreen or psycopg 3"
+_GREENLET_WARNING = (
+    "psycopg2 blocks all greenlets of gevent or eventlet, so waiters poll instead of blocking on"
+    " the server: use psycogreen or psycopg 3"
 )
 
 
@@ -47,10 +42,10 @@ class Waits:
         self._connections = connections
         self._process = process
         has_pool = 0 < pool_size < math.inf
-        self._option = limit
-        self._share_of_pool = (int(pool_size) - 1) // 2 if has_pool else None
-        self._adapts = limit is None and not has_pool
-        self._adaptive = _MIN_WAITS  # This limit follows the server's spare slots.
+        self.has_option = limit is not None  # The application has set `waits`.
+        self._adapts = limit is None and not has_pool  # The limit follows the server's spare slots.
+        default = (int(pool_size) - 1) // 2 if has_pool else _MIN_WAITS
+        self._limit = default if limit is None else limit
         self._is_server_full = False
         self._next_check = 0.0
         self._has_warned = False
@@ -85,22 +80,23 @@ class Waits:
             else:
                 del self._queues[tenure.names]
             # The spare slots may be gone by the time they are needed again.
-            if self._adapts and len(self._queues) < self._adaptive:
-                self._adaptive, self._is_server_full = max(len(self._queues) + 1, _MIN_WAITS), False
+            if self._adapts and len(self._queues) < self._limit:
+                self._limit, self._is_server_full = max(len(self._queues) + 1, _MIN_WAITS), False
 
     def first(self, tenure: Tenure) -> Tenure:
         with self._lock:
             return next(iter(self._queues.get(tenure.names) or [tenure]))
 
     def may_use_server(self, tenure: Tenure) -> bool:
-        limit, warning = self._limit()
+        if self._limit and self._connections.connector.blocks_process:
+            with self._lock:
+                if not self._has_warned:
+                    self._has_warned = True
+                    self._process.log.write(_GREENLET_WARNING)
+            return False
+        limit = int(min(self._limit, self._connections.max_waits()))
         with self._lock:
-            if len(self._queues) <= limit or tenure.names in islice(self._queues, int(limit)):
-                return True
-            if warning and not self._has_warned:
-                self._has_warned = True
-                self._process.log.write(warning.format(limit=limit))
-        return False
+            return len(self._queues) <= limit or tenure.names in islice(self._queues, limit)
 
     def claim_slot_check(self) -> bool:
         """Returns true for the one waiter that has to send `check_spare_slots` now."""
@@ -115,20 +111,7 @@ class Waits:
         if session.has_spare_slots(_MAX_USAGE, clock() + timing.attempt_timeout):
             count = self._connections.count_waits()
             with self._lock:
-                self._adaptive, self._is_server_full = max(self._adaptive, count + 1), False
-
-    def _limit(self) -> tuple[float, str]:
-        """Returns how many names may wait on the server, and the warning for additional ones."""
-        if self._option is not None:
-            wanted, warning = self._option, ""
-        elif self._share_of_pool is not None:
-            wanted, warning = self._share_of_pool, _BY_DEFAULT
-        else:
-            wanted, warning = self._adaptive, _BY_DEFAULT if self._is_server_full else ""
-        if wanted and self._connections.connector.blocks_process:
-            return 0, _BY_GREENLETS
-        allowed = self._connections.max_waits()
-        return (allowed, _BY_POLICY) if allowed < wanted else (wanted, warning)
+                self._limit, self._is_server_full = max(self._limit, count + 1), False
 
     def send(self, call: Call, may_block: bool) -> None:
         """Runs a wait in a worker, because a signal could not interrupt psycopg2 in this thread."""
@@ -160,7 +143,5 @@ class Waits:
             return
         has_slot = session.has_spare_slots(_MAX_USAGE, clock() + call.timing.attempt_timeout)
         with self._lock:
-            self._adaptive = (
-                max(self._adaptive, count + 1) if has_slot else max(count - 1, _MIN_WAITS)
-            )
+            self._limit = max(self._limit, count + 1) if has_slot else max(count - 1, _MIN_WAITS)
             self._is_server_full = not has_slot

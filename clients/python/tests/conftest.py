@@ -1,4 +1,5 @@
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import django
 import psycopg
@@ -9,6 +10,7 @@ from shop.settings import DATABASES
 from helpers import DSN, TESTED, sql
 from pg_lease import Leases
 from pg_lease.testing import free_all
+from servers import PgBouncer
 
 
 def pytest_sessionstart():
@@ -43,6 +45,13 @@ def leases():
 def db():
     with psycopg.connect(DSN, autocommit=True) as db:
         yield db
+
+
+@pytest.fixture
+def pooled():
+    """Gives the DSN of a PgBouncer whose only connection a blocking waiter would occupy."""
+    with closing(PgBouncer(pool_size=1)) as pooler:
+        yield pooler.dsn
 
 
 @pytest.fixture

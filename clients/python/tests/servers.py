@@ -1,4 +1,4 @@
-"""Copies of the throw-away server, and Pgpools. Each has only a socket in its folder."""
+"""Copies of the throw-away server, and poolers. Each has only a socket in its folder."""
 
 import os
 import shutil
@@ -13,12 +13,11 @@ import psycopg
 from helpers import until
 
 ORIGIN = os.environ["LEASE_SOCKET_DIR"]
+USER = os.stat(ORIGIN).st_uid if os.getuid() == 0 else None  # PostgreSQL and PgBouncer refuse root.
 
 
 def run(*command):
-    """Runs a program as the server's user, because PostgreSQL refuses root."""
-    user = os.stat(ORIGIN).st_uid if os.getuid() == 0 else None
-    subprocess.run(command, user=user, cwd="/", check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(command, user=USER, cwd="/", check=True, stdout=subprocess.DEVNULL)
 
 
 class Standby:
@@ -54,6 +53,28 @@ class Standby:
 
     def _control(self, *action):
         run("pg_ctl", "-D", self._data, "-l", f"{self.host}/log", "-w", *action)
+
+
+class PgBouncer:
+    """A running PgBouncer in transaction mode, with that many connections to the server."""
+
+    def __init__(self, pool_size):
+        self.host, port = tempfile.mkdtemp(dir=Path(ORIGIN).parent), os.environ["PGPORT"]
+        shutil.chown(self.host, os.stat(ORIGIN).st_uid)
+        self.dsn = f"host={self.host}"
+        file = Path(self.host, "settings")
+        file.write_text(
+            f"[databases]\njobs = host={ORIGIN} port={port} user=postgres pool_size={pool_size}\n"
+            f"[pgbouncer]\nunix_socket_dir = {self.host}\nlisten_port = {port}\n"
+            "auth_type = any\npool_mode = transaction\n"
+        )
+        self._process = subprocess.Popen(["/usr/sbin/pgbouncer", "-q", file], user=USER, cwd="/")
+        until(lambda: psycopg.pq.PGconn.ping(self.dsn.encode()) == psycopg.pq.Ping.OK)
+
+    def close(self):
+        self._process.terminate()
+        self._process.wait()
+        shutil.rmtree(self.host)
 
 
 class Pgpool:

@@ -81,7 +81,7 @@ def test_more_waits_than_the_pool_has_connections_block_no_release(pool, waits, 
     with Leases(pool, waits=waits) as leases, leases.acquire("other"):
         with leases.acquire(list("abcdefgh"), ttl=600):
             waiters = [background(leases.run, name, nothing, wait=None) for name in "abcdefgh"]
-            until(f"SELECT FROM lease_waiters HAVING count(*) >= {served}")
+            until(f"SELECT FROM lease_waiters HAVING count(pid) >= {served}")
         assert all(waiter.result(20) for waiter in waiters)
 
 

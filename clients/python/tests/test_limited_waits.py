@@ -44,8 +44,9 @@ def limited_pool(kind, size, limit):
         sql("DROP ROLE waiter")
 
 
-def await_queues(count):
-    until(f"SELECT FROM lease_waiters WHERE kind = 'acquire' HAVING count(*) = {count}")
+def await_queues(blocking, polling=0):
+    counts = f"count(pid) = {blocking} AND count(*) = {blocking + polling}"
+    until(f"SELECT FROM lease_waiters WHERE kind = 'acquire' HAVING {counts}")
 
 
 @pytest.mark.parametrize("kind", ["engine", "psycopg", "psycopg2"])
@@ -61,23 +62,19 @@ def test_waits_beyond_a_small_pool_log_in_and_accept_a_hand_over(kind, leases, d
 
 @pytest.mark.parametrize("kind", ["engine", "psycopg"])
 @pytest.mark.parametrize("size, limit, queues", [(2, 2, 0), (3, 3, 1), (2, 3, 1), (3, 5, 3)])
-def test_waits_leave_the_pool_its_part_of_the_limit(
-    kind, size, limit, queues, leases, background, caplog
-):
+def test_waits_leave_the_pool_its_part_of_the_limit(kind, size, limit, queues, leases, background):
     held = [leases.acquire(name) for name in NAMES]
     with limited_pool(kind, size, limit) as (pool, use), Leases(pool, waits=4) as successor:
         runs = [background(successor.run, name, nothing, wait=None) for name in NAMES]
-        until(lambda: f"to save connections (at most {queues} for waiting)" in caplog.text)
-        await_queues(queues)
+        await_queues(queues, polling=len(NAMES) - queues)
         use(1)
         assert sql(f"SELECT count(*) {SESSIONS}") <= limit
         for lease in held:
             lease.release()
         assert all(run.result() for run in runs)
-    assert caplog.text.count("neither the pool nor the database has a connection to spare") == 1
 
 
-def test_polled_names_queue_when_a_full_server_has_emptied(leases, background, caplog):
+def test_polled_names_block_when_a_full_server_has_emptied(leases, background):
     names = list("abcdefg")
     with Leases(DSN) as waiter:
         with leases.acquire(names):
@@ -85,7 +82,6 @@ def test_polled_names_queue_when_a_full_server_has_emptied(leases, background, c
                 for _ in range(int(sql("SHOW max_connections")) // 2):
                     crowd.enter_context(psycopg.connect(DSN))
                 runs = [background(waiter.run, name, nothing, wait=None) for name in names]
-                until(lambda: "to save connections (at most 4 for waiting)" in caplog.text)
-                await_queues(4)
+                await_queues(4, polling=3)
             await_queues(len(names))
         assert all(run.result() for run in runs)

@@ -143,7 +143,7 @@ def test_waiter_moves_to_the_pool_when_others_have_made_the_limit_tight(
         return stats["pool_available"] < stats["pool_size"] and sql(queued)
 
     monkeypatch.setattr(_timeouts, "LIMIT_CHECK_INTERVAL", 1)
-    queued, dsn = "SELECT count(*) FROM lease_waiters", f"user={role('limited')}"
+    queued, dsn = "SELECT count(pid) FROM lease_waiters", f"user={role('limited')}"
     with ExitStack() as stack:
         sql(f"ALTER {limited} CONNECTION LIMIT 30")
         stack.callback(sql, f"ALTER {limited} CONNECTION LIMIT -1")

@@ -2,6 +2,7 @@
 
 import threading
 
+import pytest
 from semaphore import semaphore
 
 from helpers import DSN, sql, until
@@ -10,14 +11,16 @@ from pg_lease import Leases
 QUEUE_IS_HELD = "SELECT FROM leases WHERE name = 'import/queue' AND state = 'held'"
 
 
-def test_semaphore_admits_its_slots_and_then_callers_in_their_order(leases, background):
+@pytest.mark.parametrize("is_pooled", [False, True], ids=["direct", "PgBouncer"])
+def test_semaphore_admits_its_slots_and_then_callers_in_their_order(is_pooled, request, background):
     def call(number):
-        with Leases(DSN) as own, semaphore(own, "import", 2):
+        with Leases(dsn) as own, semaphore(own, "import", 2):
             order.append(number)
             assert may_leave.wait(60)
 
+    dsn = request.getfixturevalue("pooled") if is_pooled else DSN
     order, calls, may_leave = [], [], threading.Event()
-    with semaphore(leases, "import", 2):
+    with Leases(dsn) as leases, semaphore(leases, "import", 2):
         with semaphore(leases, "import", 2):
             for number in range(3):
                 calls.append(background(call, number))
