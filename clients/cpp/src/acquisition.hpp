@@ -1,6 +1,6 @@
 // Acquires a lease: attempts, waits, and retries while an attempt is in doubt.
-// Invariant: a lease that is granted but does not reach the caller is released, even if the
-// caller's thread is cancelled.
+// Invariant: a lease that is granted but does not reach the caller is released, and a waiter
+// that gives up removes its place, even if the caller's thread is cancelled.
 #pragma once
 
 #include "runs.hpp"
@@ -30,7 +30,7 @@ public:
             if (tenure)
                 return;
             const Finally last([this] { claim_.log->end_call(); });
-            if (may_be_held_)
+            if (may_be_held_ || place_)
                 release();
         });
         if (run_ != nullptr && !is_due(*run_))
@@ -100,8 +100,7 @@ private:
                 return std::nullopt;
             }
             watch_for_deadlock();
-            if (!permit_)
-                permit_.emplace(components_.waits);
+            is_waiting_ = true;
         }
     }
 
@@ -187,40 +186,43 @@ private:
 
     // Only the first attempt needs the order, because a waiter notices the release anyway.
     Response attempt_in_order() {
-        if (permit_)
+        if (is_waiting_)
             return attempt();
         return components_.batches.order().attempt(claim_, [this] { return attempt(); });
     }
 
-    // The first attempt is a lease_try. Later ones wait in the server's queue, or poll while no
-    // connection is available for that. All polling waiters use the same ticks, so that they share
-    // a batch.
+    // The first attempt is a lease_try. Later ones block in the server's queue, or else poll with a
+    // place, or else repeat the lease_try. A wait that has ended does not create a place.
     Response attempt() {
-        const Instant tick = (now() / poll_interval + 1) * poll_interval;
-        const bool may_block =
-            permit_ && now() < until_ && permit_->wait(std::min(until_, tick), &stop_);
-        if (permit_ && !may_block && now() < until_)
-            on_poll();
+        const bool may_block = is_waiting_ && now() < until_ && wait_for_permit_or_poll();
+        const bool keeps_place =
+            is_waiting_ && !may_block && may_poll(*claim_.server) && (place_ || now() < until_);
+        if (keeps_place && !place_)
+            place_.emplace(components_.places);
         Request request = new_request(may_block ? Use::wait : Use::call);
-        request.is_poll = permit_ && !may_block;
+        request.is_poll = is_waiting_ && !may_block;
         const auto alone = [&](Session &session) {
             // Cancel an interrupted statement, because a grant after the cleanup would block others
             // until the lease expires.
             const Finally if_interrupted([&] { session.abandon(); });
             if (Response refusal = session.require(claim_.is_run, request); !refusal.is_ok())
                 return refusal;
+            if (keeps_place && may_poll(*session.server))
+                return poll_on(session);
             return may_block && now() < until_ ? wait_on(session) : try_on(session);
         };
         has_blocked_ = may_block;
         const bool was_in_doubt = std::exchange(may_be_held_, true);
-        Response response =
-            may_block || was_in_doubt
-                ? components_.connections.with_session(request, alone)
-                : components_.batches.submit(Batches::Kind::attempt, claim_, request, alone);
+        const auto kind = keeps_place ? Batches::Kind::poll : Batches::Kind::attempt;
+        Response response = may_block || was_in_doubt
+                                ? components_.connections.with_session(request, alone)
+                                : components_.batches.submit(kind, claim_, request, alone);
         if (response.is_ok()) {
             claim_.token = response.value;
             claim_.server = response.server;
             warn_of_open_transaction();
+            if (keeps_place)
+                place_->update(response.position);
         }
         if (response.is_ok() && !may_block)
             components_.recovery.set_possible(response.recovery_end != 0s);
@@ -231,18 +233,55 @@ private:
         return response;
     }
 
-    // Warns about polling, and checks whether the server has spare connections again. An error is
-    // ignored, because the next attempt will meet it, too.
-    void on_poll() {
-        if (components_.waits.should_warn())
-            components_.events.warn(
-                claim_.log, "polls",
-                "some waiters poll instead of joining the server's queue, to save connections: "
-                "raise Limits::waits to let more of them queue");
-        if (components_.waits.should_check_limit())
-            components_.connections.with_session(new_request(), [this](Session &session) {
-                return components_.waits.check_limit(session, attempt_deadline(), &stop_);
+    bool may_poll(const Server &server) const {
+        return claim_.is_single ? server.may_poll_one : server.may_poll_all;
+    }
+
+    // The first poll is due immediately, so that the place has the waiter's true arrival.
+    Instant next_poll() const {
+        if (!may_poll(*claim_.server))
+            return next_tick(poll_interval);
+        return place_ ? place_->next_poll() : now();
+    }
+
+    // Returns true as soon as this waiter may block, or false when its next poll is due. Behind a
+    // pooler it does not block by default, because that would occupy a server connection.
+    bool wait_for_permit_or_poll() {
+        Waits &waits = components_.waits;
+        const Instant due = std::min(until_, next_poll());
+        if (claim_.server->is_pooled && may_poll(*claim_.server) && waits.is_adaptive()) {
+            permit_.reset();
+            wait_for(-1, due, &stop_);
+            return false;
+        }
+        if (!permit_)
+            permit_.emplace(waits);
+        if (permit_->wait(due, &stop_))
+            return true;
+        // An error of this check is ignored, because the next attempt will meet it, too.
+        if (now() < until_ && waits.should_check_limit())
+            components_.connections.with_session(new_request(), [&](Session &session) {
+                return waits.check_limit(session, attempt_deadline(), &stop_);
             });
+        return false;
+    }
+
+    // Repeats the poll after a deadlock, which is not an outage.
+    Response poll_on(Session &session) const {
+        const Instant deadline = attempt_deadline();
+        const auto query = [&](const char *sql, const Values &values) {
+            for (;;) {
+                Response response = session.query(sql, values, deadline, &stop_);
+                if (response.sqlstate != "40P01" || time_left(deadline, &stop_) <= 0s)
+                    return response;
+            }
+        };
+        const std::string ttl = interval(claim_.timeouts.ttl);
+        if (!claim_.is_single)
+            return read_poll_all(query(sql::poll_all, {claim_.name, claim_.owner, ttl}));
+        const Values arrays = {array_of(claim_.names), array_of(std::array{claim_.owner}),
+                               array_of(std::array{ttl})};
+        return read_poll_each(query(sql::poll_each, arrays), 1).front();
     }
 
     Response try_on(Session &session) const {
@@ -296,13 +335,15 @@ private:
             deadlock_watch_ = components_.nesting.watch(claim_);
     }
 
-    // Releases whatever this owner may hold, and switches to a new owner, because the release can
-    // continue in the background.
+    // Releases whatever this owner may hold, which also removes its place. It then switches to a
+    // new owner, because the release can continue in the background.
     void release() {
         claim_.token.reset(); // The token may belong to an earlier tenure.
         Release release = {claim_, after(claim_.timeouts.ttl), /*owes_event=*/false};
         release.claim.keep.reset();
-        if (now() - cancel_timeout < stop_.set_at()) {
+        if (!may_be_held_) {
+            components_.releases.remove_place(std::move(release));
+        } else if (now() - cancel_timeout < stop_.set_at()) {
             components_.releases.release(std::move(release), now() + cleanup_timeout);
         } else { // The caller has already waited for the whole cancel timeout.
             release.drain_timeout = cleanup_timeout;
@@ -310,6 +351,7 @@ private:
         }
         claim_.owner = unique_owner();
         may_be_held_ = false;
+        place_.reset();
     }
 
     Components &components_;
@@ -324,10 +366,12 @@ private:
     std::shared_ptr<Queue> queue_;
     std::optional<Queue::Slot> position_;
     std::optional<Waits::Permit> permit_;
+    std::optional<Place> place_;
     Backoff backoff_{acquire_backoff, max_backoff};
     std::shared_ptr<Nesting::Wait> deadlock_watch_;
     bool has_waited_ = false;
-    bool has_blocked_ = false; // The last attempt waited in the server's queue.
+    bool is_waiting_ = false;  // The server has refused an attempt, and the caller waits.
+    bool has_blocked_ = false; // The last attempt blocked in the server's queue.
     bool is_delayed_ = false;
     // The lease has been granted, or an attempt is in doubt.
     bool may_be_held_ = false;

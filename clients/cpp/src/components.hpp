@@ -22,6 +22,7 @@ public:
     Connections connections;
     Batches batches{connections};
     Waits waits;
+    Places places;
     RecoveryPeriod recovery;
     Queue records; // This limits how many statements of runs may wait for a lock.
     Signal closing;
@@ -77,8 +78,8 @@ public:
     }
 
     // Signals the loss of all leases, but leaves their release to their holders. It blocks for up
-    // to one close timeout for deferred releases, and another for on_event. It also writes the
-    // logs, for which there is no timeout.
+    // to the cleanup timeout for waiters to remove their places, one close timeout for deferred
+    // releases, and another for on_event. It also writes the logs, for which there is no timeout.
     void close() {
         closing.set();
         const Tenures held = clock.tenures();
@@ -86,6 +87,7 @@ public:
             tenure->signal_loss(closed);
         for (const auto &tenure : held)
             tenure->claim.log->write();
+        places.drain();
         releases.drain();
         close_idle();
         events.drain();

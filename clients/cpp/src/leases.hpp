@@ -90,9 +90,10 @@ public:
     void stop() const noexcept { shared_->stop.set(); }
 
     // Cancels all waiters, and signals the loss of every held lease. Each lease stays held on the
-    // server until its Lease is released or destroyed. Blocks for up to 5 s for deferred
-    // releases, such as those behind a fence, and up to 5 s more for on_event, and then writes any
-    // pending warnings. Later attempts to acquire a lease throw Error.
+    // server until its Lease is released or destroyed. Blocks for up to 1 s while polling waiters
+    // leave the queue, up to 5 s for deferred releases, such as those behind a fence, and up to 5 s
+    // more for on_event, and then writes any pending warnings. Later attempts to acquire a lease
+    // throw Error.
     void close() const {
         shared_->is_closed = true;
         stop();

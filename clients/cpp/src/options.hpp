@@ -113,11 +113,12 @@ template <class T> detail::Comparison<T> operator>=(const T &a, const T &b) {
 
 // How many connections a Leases object may open, in addition to the one for renewals.
 struct Limits {
-    // The number of connections for attempts and releases. It must be at least 1.
+    // The number of connections for attempts, polls and releases. It must be at least 1.
     int connections = 4;
-    // The number of connections for waiters. Waiters beyond this limit poll every 100 ms instead of
-    // joining the server's queue. The default is four, and grows while the server uses less than
-    // half of max_connections, except behind a pooler or under a CONNECTION LIMIT.
+    // The number of connections on which waiters block. Additional waiters poll, and keep their
+    // place in the queue. The default is four, and grows while the server uses less than half of
+    // max_connections, except under a CONNECTION LIMIT. Behind a pooler, leave it unset, so that
+    // all waiters poll. Before lease 1.11, a poll keeps no place, so four block there by default.
     std::optional<int> waits = std::nullopt;
 };
 

@@ -35,6 +35,7 @@ struct Response {
     Instant sent = 0s;
     std::shared_ptr<const Server> server = nullptr; // This describes the server that responded.
     Instant recovery_end = 0s; // It is zero unless an attempt came in a recovery period.
+    int position = 0;          // It is zero unless a poll has kept a place in the queue.
 
     bool is_ok() const { return kind == Kind::ok; }
     bool is_missing() const { return kind == Kind::missing; }

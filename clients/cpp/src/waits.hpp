@@ -14,7 +14,7 @@ public:
     explicit Waits(std::optional<int> limit)
         : is_adaptive_(!limit), permits_(limit.value_or(min_permits)) {}
 
-    // A waiter's permission to use a connection, and thus to join the server's queue.
+    // A waiter's permission to block on a connection.
     class Permit : public Queue::Slot {
     public:
         explicit Permit(Waits &waits) : Slot(waits.permits_), waits_(waits) {}
@@ -38,6 +38,9 @@ public:
         bool has_checked_ = false;
     };
 
+    // Returns whether the application has left the limit to the library.
+    bool is_adaptive() const { return is_adaptive_; }
+
     // Admits one more waiter if the server has spare connections. Returns an error only if the
     // session has become unusable.
     Response check_limit(Session &session, Instant until, const Signal *interrupt) {
@@ -56,9 +59,6 @@ public:
         return now() >= due &&
                next_check_.compare_exchange_strong(due, now() + spare_check_interval);
     }
-
-    // Returns true to the first waiter that has to poll because the server is full.
-    bool should_warn() { return next_check_.load() != never && !has_warned_.exchange(true); }
 
     // Returns the queue for these names, which exists as long as it has a waiter.
     std::shared_ptr<Queue> queue_for(const std::set<std::string> &names) {
@@ -83,7 +83,6 @@ private:
     const bool is_adaptive_;
     Queue permits_;
     std::atomic<Instant> next_check_{never}; // It is `never` unless the server is full.
-    std::atomic<bool> has_warned_{false};
     std::mutex mutex_;
     std::map<std::set<std::string>, NameQueue> queues_;
 };

@@ -118,8 +118,7 @@ BOOST_AUTO_TEST_CASE(a_wait_inside_the_fence_of_a_released_lease_gets_a_warning)
     BOOST_CHECK_EQUAL(other.get(), "t");
 }
 
-BOOST_AUTO_TEST_CASE(polled_names_join_the_queue_when_the_server_has_room_again) {
-    std::atomic<bool> is_polling{false};
+BOOST_AUTO_TEST_CASE(polling_waiters_block_when_the_server_has_room_again) {
     const Leases leases;
     const Database db;
     const std::string alter = "ALTER DATABASE " + db.sql("SELECT current_database()");
@@ -127,15 +126,12 @@ BOOST_AUTO_TEST_CASE(polled_names_join_the_queue_when_the_server_has_room_again)
     std::vector<std::future<void>> waits;
     for (const std::string &name : numbers(6)) {
         db.sql("SELECT lease_try('" + name + "', 'other', '10 min')");
-        waits.push_back(std::async(std::launch::async, [&, name] {
-            const Lease lease = leases.acquire(
-                name,
-                noting("some waiters poll instead of joining the server's queue", is_polling));
-        }));
+        waits.push_back(
+            std::async(std::launch::async, [&, name] { leases.acquire(name, 600s).check(); }));
     }
-    eventually([&] { return is_polling.load(); });
+    until("SELECT FROM lease_waiters HAVING count(*) = 6 AND count(pid) = 4");
     db.sql(alter + " CONNECTION LIMIT -1");
-    until("SELECT FROM lease_waiters HAVING count(*) = 6");
+    until("SELECT FROM lease_waiters HAVING count(pid) = 6");
     BOOST_CHECK_EQUAL(db.sql("SELECT cardinality(lease_release_all('other'))"), "6");
 }
 
@@ -193,6 +189,17 @@ BOOST_AUTO_TEST_CASE(a_cancelled_thread_leaves_no_lease_and_no_place_in_the_queu
         const Leases last;
         pthread_cancel(pthread_self()); // its destructor must not terminate the process
     }).join();
+}
+
+BOOST_AUTO_TEST_CASE(a_cancelled_thread_that_polls_removes_its_place) {
+    const Database db;
+    const Leases leases("", {4, 0});
+    db.sql("SELECT lease_try('job', 'other', '1 h')");
+    std::thread polling([&] { leases.acquire("job").check(); });
+    until("SELECT FROM lease_waiters WHERE kind = 'acquire'");
+    pthread_cancel(polling.native_handle());
+    polling.join();
+    BOOST_CHECK_EQUAL(db.sql("SELECT count(*) FROM lease_waiters"), "0");
 }
 
 BOOST_AUTO_TEST_CASE(stop_ends_a_wait_on_a_standby_and_a_run_whose_check_hangs) {
@@ -372,7 +379,7 @@ BOOST_AUTO_TEST_CASE(pgbouncer_survives_an_exit_during_a_cancel_request) {
     const Database db;
     db.sql("SELECT lease_try('held', 'other', '1 h'), lease_try('fenced', 'dead', '1 h')");
     db.sql("BEGIN; SELECT lease_fence('fenced', lease_token('fenced', 'dead'))");
-    const Leases leases(pooler.settings());
+    const Leases leases(pooler.settings(), {4, 1}); // Only a waiter that blocks needs cancelling.
     const auto stopped = [&] {
         const auto stopper = std::async(std::launch::async, [&] {
             until("SELECT FROM lease_waiters WHERE name = 'held'");
