@@ -9,6 +9,7 @@ use Conformance::Random::Faults;
 use Conformance::Random::History;
 use Conformance::Random::Process;
 use Conformance::Random::Rules;
+use Lease::Releases qw(is_older);
 use Time::HiRes qw(sleep);
 
 my $pool_size = 4;
@@ -20,14 +21,16 @@ sub play
 	my $history = Conformance::Random::History->new;
 	my $rules = Conformance::Random::Rules->new($s, $history);
 	my %relays = map { $_ => $s->new_relay } qw(A B);
-	my %settings = (A => [ PROBE_POOL => $pool_size ], B => [ PROBE_WAITS => 1 ]);
+	my %settings = (A => [ PROBE_POOL => $pool_size ], B => [ PROBE_WAITS => 1 ]);    # The other waiters of B poll.
 	my @processes = map { Conformance::Random::Process->new($s, $history, $_, $relays{$_}, @{ $settings{$_} }) } qw(A B);
 	my $faults = Conformance::Random::Faults->new($s, $history, \@processes, $pool_size);
+	my $needs_place = !grep { $_ && is_older($_, '1.11') } @ENV{qw(SERVER LIBRARIES)};
 
 	while (1)
 	{
 		my $goes_on = $faults->step;
 		$rules->sample;
+		$needs_place = 0 if $needs_place && $s->{look} && $s->places;
 		$_->step($goes_on) for @processes;
 		$history->note_pause;
 		$rules->judge;
@@ -38,6 +41,7 @@ sub play
 	$s->{summary} = $history->summary;
 	die $rules->report if $rules->report;
 	$s->expect($history->count($_), "some calls end with $_") for qw(done busy own);
+	$s->expect(!$needs_place, 'some waiters poll with a place');
 	return;
 }
 

@@ -194,6 +194,7 @@ sub waiting
 
 sub all_waiting { my ($self) = @_; return $self->sql(q{SELECT count(*) FROM lease_waiters WHERE kind = 'acquire'}) }
 sub blocking { my ($self) = @_; return $self->sql(q{SELECT count(pid) FROM lease_waiters WHERE kind = 'acquire'}) }
+sub places { my ($self) = @_; return $self->sql(q{SELECT count(*) FROM lease_waiters WHERE kind = 'acquire' AND pid IS NULL}) }
 sub sessions { my ($self, $condition) = @_; return $self->sql("SELECT count(*) $of_probes AND $condition") }
 sub waiting_for_tables { my ($self) = @_; return $self->sessions(q{wait_event = 'relation'}) }
 
