@@ -12,7 +12,8 @@ import (
 )
 
 // A Locker is for gocron.WithDistributedLocker. It records each tick as a run, so that one machine runs the job even if
-// a failover delays it. gocron does not tell a job of a loss, nor the Locker of a job's error.
+// a failover delays it, and then only once for all the ticks during that delay. gocron does not tell a job of a loss, nor
+// the Locker of a job's error.
 type Locker struct {
 	Leases *lease.Leases
 	Step   time.Duration // All ticks are multiples of this, which is at most an hour. For cron lines, it is a minute.

@@ -3,7 +3,8 @@ import { Leases } from 'pg-lease';
 import { runForLeader } from './leader.mjs';
 
 /**
- * Replaces the leader loop that an earlier version of this module has started.
+ * Replaces the leader loop that an earlier version of this module has started. Do not let the development server
+ * reload pg-lease itself, because `instanceof Lost` only recognizes errors from the same copy.
  *
  * @param {(signal: AbortSignal) => Promise<unknown>} lead
  */

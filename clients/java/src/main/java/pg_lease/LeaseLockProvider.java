@@ -21,6 +21,9 @@ import pg_lease.Acquisition.Caller;
  * <p>While the server grants no leases after a failover, {@code lock} sleeps, and so occupies its
  * scheduler thread. The task then runs unless anyone has acquired or released its lease in the
  * meantime. The delay is subtracted from {@code lockAtLeastFor}, down to five seconds.
+ *
+ * <p>If you call {@code lock} yourself, unlock in {@code finally}. Otherwise the lease is renewed
+ * indefinitely, or with {@link #expireAtLockAtMostFor}, its expiry interrupts a later task.
  */
 public final class LeaseLockProvider implements LockProvider {
   private static final ThreadLocal<Task> CURRENT = new ThreadLocal<>();
