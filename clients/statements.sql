@@ -1,5 +1,6 @@
 -- The SQL that the client libraries send. After a change, run clients/generate-statements.pl, which copies it into each
--- library, and then clients/cpp/generate. doc/internals/libraries.md explains when a library sends what.
+-- library, and then clients/cpp/generate. doc/internals/libraries.md explains when a library sends what. leasectl uses a
+-- few of these statements too, from the copy for C++.
 --
 --   name: try_one(..)   begins a statement, and lists its parameters with their types. The SQL refers to them as :owner.
 --   part: limits        begins a piece of SQL, which later statements include as <limits>.
