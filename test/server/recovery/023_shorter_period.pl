@@ -56,7 +56,8 @@ for my $case ([ '5 min', '-5 min' ], [ '1 h', '50 min' ], [ '9 min', '-1 min' ])
 {
 	my ($length, $shift) = @$case;
 	set_grace($length);
-	is($open{$_}->must("SELECT lease_recovery_end() = timestamptz '$end{$_}' + '$shift'"), 't', "$_: $length counts from the promotion") for @forms;
+	# The postmaster signals one session after the other.
+	ok(eventually($open{$_}, "SELECT lease_recovery_end() = timestamptz '$end{$_}' + '$shift'"), "$_: $length counts from the promotion") for @forms;
 }
 
 my %waiters;
@@ -89,6 +90,10 @@ subtest 'the steps of the manual' => sub {
 	$node->poll_query_until('extension', q{SELECT current_setting('lease.failover_grace') = '1s'}) or BAIL_OUT('no reload');
 	$node->safe_psql('extension', examples('failover/switchover.sql'));
 	is($node->safe_psql('extension', $altered), '{1s}', 'they also restore a value from ALTER SYSTEM');
+
+	$node->safe_psql('extension', q{SELECT lease_recovery_end(); ALTER SYSTEM SET lease.failover_grace = 0; SELECT pg_reload_conf()});
+	$node->poll_query_until('extension', q{SELECT current_setting('lease.failover_grace') = '0'}) or BAIL_OUT('no reload');
+	like(($node->psql('extension', examples('failover/switchover.sql')))[2], qr/is already 0/, 'they report an earlier interruption');
 	$node->safe_psql('extension', q{SELECT lease_recovery_end(); ALTER SYSTEM RESET lease.failover_grace});
 };
 
