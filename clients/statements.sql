@@ -280,12 +280,15 @@ SELECT @.lease_run_finish(:name, :token, :succeeded, :detail) IS NULL
 SELECT state FROM @.lease_runs WHERE name = :name AND key = :key AND token = :token
 
 -- name: run_is_pending(name text, key text, attempts integer, delay interval)
--- Returns whether a job that was refused after that delay should try again. It waits for the run of another key, and
--- for a rival that has yet to start, but not for a pause or `keep` that would have skipped it without any delay.
+-- Returns whether a job that was refused after that delay should try again. It waits for the run of another key,
+-- including its `keep`. A holder without a run gets a minute to start one, and its `keep` is a pause of the job. Neither
+-- that nor an acquisition from before the call is awaited, because they would skip a job that is not delayed.
 SELECT @.lease_run_due(:name, :key, :attempts) AND COALESCE(
     (SELECT bool_and(r.key <> :key) FROM @.lease_runs AS r WHERE r.name = :name AND r.succeeded IS NULL AND r.state = 'running'),
-    NOT EXISTS (SELECT FROM @.leases AS l WHERE l.name = :name AND l.state = ANY ('{held,cooling}')
-                                            AND l.acquired_at < (clock_timestamp() - :delay)))
+    NOT EXISTS (SELECT FROM @.leases AS l WHERE l.name = :name AND l.state = ANY ('{held,cooling}') AND (
+        l.acquired_at < (clock_timestamp() - :delay)
+        OR (l.state = 'cooling' OR l.acquired_at < (clock_timestamp() - '1 min'::interval))
+           AND NOT EXISTS (SELECT FROM @.lease_runs AS r WHERE r.name = :name AND r.started_at >= l.acquired_at))))
 
 -- name: nowait_condition()
 -- Makes the rest of the transaction fail with 55P03 instead of waiting for a lock. A timeout of 0 would mean forever.

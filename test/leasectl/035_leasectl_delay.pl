@@ -111,6 +111,8 @@ for my $form (@forms)
 	delay('away', $form, $_, relay => $away) for 'away', 'away_once --once k';
 	delay('paused', $form, "paused $_") for '', '--once k';
 	delay('paused', $form, 'pausing --once k --also paused');
+	delay('paused later', $form, 'later --once k');
+	push @{ $runs{$form}{'paused later'} }, start($form, 'later --wait 5min --keep 7d');
 	delay('released', $form, 'released');
 	$look{$form}->must(q{SELECT lease_release('released', 'old')});
 	delay('blind', $form, 'blind -U blind');
@@ -183,6 +185,7 @@ for my $form (@forms)
 	}
 	is(outcome_of($form, $_), '0ran 75 75', "$form: one of three distant machines runs a job") for qw(far1 far2);
 	is(outcome_of($form, 'paused'), '75 75 75', "$form: a lease that was held before the failover causes a skip");
+	is(outcome_of($form, 'paused later'), '0ran 75', "$form: so does a pause that has waited for the end of the period");
 	is(outcome_of($form, 'released'), '75', "$form: so does a release in the period");
 	is(outcome_of($form, 'outlasting'), '75', "$form: a wait that outlasts the period is an ordinary conflict");
 	is(outcome_of($form, 'waiting'), '0ran', "$form: a waiter gets its lease");

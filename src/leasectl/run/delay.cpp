@@ -13,8 +13,8 @@ namespace {
 // In both queries, $1 is the name and $2 is when the run was due. Without the comment, Pgpool could
 // send them to a standby.
 
-// Returns true if another key is running. If none is, returns false only for an acquisition that is
-// older than this run, such as a pause or a --keep, which would have caused a skip in any case.
+// Returns whether to try again, by the rule of run_is_pending in clients/statements.sql. It differs
+// in taking several names, and a time on the server's clock.
 constexpr const char *turn_query = R"(/*NO LOAD BALANCE*/
     SELECT COALESCE(
         (SELECT pg_catalog.bool_and(r.key OPERATOR(pg_catalog.<>) $3) FROM @.lease_runs AS r
@@ -23,7 +23,11 @@ constexpr const char *turn_query = R"(/*NO LOAD BALANCE*/
         NOT EXISTS (SELECT FROM @.leases AS l
                      WHERE l.name OPERATOR(pg_catalog.=) ANY ($4::pg_catalog.text[])
                        AND l.state OPERATOR(pg_catalog.=) ANY ('{held,cooling}')
-                       AND EXTRACT(epoch FROM l.acquired_at) OPERATOR(pg_catalog.<) $2::pg_catalog.numeric)))";
+                       AND (EXTRACT(epoch FROM l.acquired_at) OPERATOR(pg_catalog.<) $2::pg_catalog.numeric
+                            OR (l.state OPERATOR(pg_catalog.=) 'cooling' OR l.acquired_at OPERATOR(pg_catalog.<)
+                                   (pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) '1 min'::pg_catalog.interval))
+                               AND NOT EXISTS (SELECT FROM @.lease_runs AS r WHERE r.name OPERATOR(pg_catalog.=) $1
+                                                  AND r.started_at OPERATOR(pg_catalog.>=) l.acquired_at)))))";
 
 // A release leaves its time in `expiry`, or else the end of its --keep. Every machine acquires the
 // first lease of the job, so the others do not matter, and other jobs may have used them.

@@ -30,10 +30,11 @@ my %scenarios = (
 		for my $id (@ids) { $_->says(qq{lease "$id" is delayed: $period}) for @machines }
 		$frozen->{probe}->signal('STOP');
 		$s->expect_is($s->all_waiting, 0, 'sessions that wait on the server');
-		$first->run('waiting', wait => 150);
+		$first->run('waiting', wait => 150, keep => 3600);
+		$first->run('behind', name => 'waiting', @daily);
 		$s->await_renewal('holder');
 		$first->finish(qw(waiting holder));
-		$first->ends('busy', 'paused');
+		$first->ends('busy', qw(paused behind));
 		$_->ends('done|busy', @ids) for @machines[ 0, 1 ];
 		$frozen->{probe}->signal('CONT');
 		$frozen->ends('busy', @ids);
