@@ -75,7 +75,7 @@ public final class Recipes {
     }
   }
 
-  /** Connects for leader election behind a transaction pooler, where standbys have to poll. */
+  /** Makes all standbys poll, as they do by default behind a transaction pooler. */
   public static Leases connectBehindPooler(DataSource pool) {
     return new Leases(pool, new LeaseSettings().waits(0));
   }

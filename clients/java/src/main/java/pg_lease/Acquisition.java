@@ -17,8 +17,9 @@ import pg_lease.Session.Response;
  * {@link Recovery} period, a scheduled job that does not wait gets a {@link Delay}. It runs in the
  * caller's thread, and needs no lock.
  *
- * <p>Invariant: an acquisition that fails releases whatever the server may have granted. An
- * interrupt ends it within about two seconds, and the release then continues in the background.
+ * <p>Invariant: an acquisition that fails releases whatever the server may have granted, and gives
+ * up its {@link Place}. An interrupt ends it within about two seconds, and the release then
+ * continues in the background.
  */
 final class Acquisition {
   private final Components.Provider provider;
@@ -30,6 +31,7 @@ final class Acquisition {
   private final long waitDeadline;
   private final Caller caller;
   private final Backoff backoff = new Backoff(Timeouts.BACKOFF);
+  private final Place place = new Place();
   private Connections connections;
   private Waits.Position position;
   // An attempt comes first, because a wait occupies a connection.
@@ -96,6 +98,10 @@ final class Acquisition {
     } finally {
       if (!isHeld && mayHold) {
         releasePossibleGrant(isInterrupted);
+      } else if (!isHeld && place.mayExist) {
+        tenures.giveUpPlace(tenure);
+        Background.endsBy(tenure.ended,
+            Clock.now() + (isInterrupted ? cleanupTimeout : Timeouts.GIVE_UP_TIMEOUT));
       } else if (!isHeld) {
         tenures.remove(tenure);
       }
@@ -283,11 +289,12 @@ final class Acquisition {
   private boolean attemptOrWait() throws SQLException, InterruptedException {
     do {
       followUser();
-      boolean isAttempt = shouldAttempt || Clock.now() >= waitDeadline;
+      // After an error, an attempt may have to inspect a connection before the call can wait.
+      Statements statements = connections.statements.get();
+      boolean isAttempt = shouldAttempt || statements == null || Clock.now() >= waitDeadline;
       shouldAttempt = false;
       hasCancelledWait = false;
-      if (handleResponse(isAttempt ? attempt(Kind.TRY)
-          : waits.requestSlot(position) ? waitOnServer() : poll())) {
+      if (handleResponse(isAttempt ? attempt(Kind.TRY) : waitOrPoll(statements))) {
         return true;
       }
       // Only an attempt shows a recovery period, which an error may have begun or a wait outlasted.
@@ -295,11 +302,31 @@ final class Acquisition {
     return false;
   }
 
+  private Response waitOrPoll(Statements statements) throws SQLException, InterruptedException {
+    boolean mayPoll = statements.mayPoll(tenure);
+    // Blocking waiters could take all server connections of a pooler.
+    boolean mustPoll = mayPoll && statements.isPooled() && !waits.hasExplicitLimit;
+    if (!mustPoll && waits.requestSlot(position)) {
+      return waitOnServer();
+    }
+    long next = mayPoll ? place.pollAt : Place.nextMultiple(Timeouts.POLL_INTERVAL);
+    await(() -> false, Math.min(waitDeadline, next));
+    return mayPoll ? poll() : attempt(Kind.RETRY);
+  }
+
+  private Response poll() throws SQLException, InterruptedException {
+    place.mayExist = true;
+    Response response = attempt(Kind.POLL);
+    place.handlePosition(response.position() instanceof Number reported ? reported.intValue() : 0);
+    return response;
+  }
+
   private Response attempt(Kind kind) throws SQLException, InterruptedException {
     Batches.Call call = new Batches.Call(kind, tenure, tenure.names.get(0), tenure.ttl(),
         connectDeadline(), this::responseDeadline);
     try {
-      Response response = tenure.components.batches.execute(call, this::sendAttempt);
+      Response response = tenure.components.batches.execute(call,
+          session -> sendAttempt(session, call));
       hasAttempted = true;
       return response;
     } catch (InDoubt error) {
@@ -312,10 +339,14 @@ final class Acquisition {
     }
   }
 
-  private Response sendAttempt(Session session) throws SQLException {
+  private Response sendAttempt(Session session, Batches.Call call) throws SQLException {
     long deadline = responseDeadline(Clock.now());
     session.isInterruptible = true;
     try {
+      // The poll's batch may have failed because the role has just lost the privilege.
+      if (call.kind == Kind.POLL && session.statements(deadline).mayPoll(tenure)) {
+        return call.poll(session, deadline);
+      }
       return session.execute(deadline, tenure.isSingle() ? Sql.TRY_ONE : Sql.TRY_ALL,
           tenure.subject(), tenure.owner, tenure.ttl());
     } catch (SQLException error) {
@@ -328,7 +359,7 @@ final class Acquisition {
       // A role may have the privilege for lease_acquire, but not for lease_try.
       Recovery period = session.execute(deadline, Sql.RECOVERY_LEFT).recovery();
       Response response = sendWait(session, deadline, Duration.ZERO);
-      return new Response(response.value(), response.sent(), response.statements(), period);
+      return new Response(response.value(), response.sent(), response.statements(), period, null);
     }
   }
 
@@ -347,13 +378,6 @@ final class Acquisition {
     Sql statement = tenure.isSingle() ? Sql.WAIT_ONE : Sql.WAIT_ALL;
     return session.execute(deadline, statement, tenure.subject(), tenure.owner, tenure.ttl(),
         Statements.interval(wait));
-  }
-
-  /** All threads poll at the same moments, so that their attempts share a batch. */
-  private Response poll() throws SQLException, InterruptedException {
-    long next = (Clock.now() / Timeouts.POLL_INTERVAL + 1) * Timeouts.POLL_INTERVAL;
-    await(() -> false, Math.min(waitDeadline, next));
-    return attempt(Kind.POLL);
   }
 
   /** Waits in the server's queue. Returns null if the wait was cut short and has to start again. */
@@ -444,7 +468,9 @@ final class Acquisition {
     if (isGranted) {
       tenure.grant(response.value(), response.statements(), began);
       tenures.hold(tenure, sent);
-    } else if (mayHold && !tenure.isSingle()) { // Some of the names may still be held.
+    } else if (mayHold && !tenure.isSingle() && (response.value() != null || !place.mayExist)) {
+      // Some of the names may still be held. After a refusal, that is too unlikely to give up a
+      // place for it, as the release would.
       executeOnce(responseDeadline(Clock.now()),
           Sql.RELEASE_ALL, tenure.array(), tenure.owner, null, null);
     }

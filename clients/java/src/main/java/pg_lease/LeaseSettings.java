@@ -14,8 +14,8 @@ public final class LeaseSettings {
   /**
    * Creates the default settings: four connections for attempts and releases, and four for waiters.
    * Additional waiters get a connection while the server is less than half full, unless there is a
-   * pooler or a CONNECTION LIMIT. With HikariCP or DBCP, the limit for waiters is the pool's size
-   * minus two, but at least one.
+   * CONNECTION LIMIT. With HikariCP or DBCP, the limit for waiters is the pool's size minus two,
+   * but at least one. Behind a pooler such as PgBouncer, all waiters poll instead.
    */
   public LeaseSettings() {
     this(4, null, null);
@@ -39,8 +39,9 @@ public final class LeaseSettings {
   }
 
   /**
-   * Sets the maximum number of connections for waiters. Waiters beyond this limit poll every 100 ms
-   * instead of joining the server's queue, so a hand-over does not see them.
+   * Sets the maximum number of connections for waiters. Waiters beyond this limit poll, and keep
+   * their place in the queue if the database has lease 1.11 or later. Leave this unset behind a
+   * pooler, because it makes that many waiters occupy the pooler's server connections.
    */
   public LeaseSettings waits(int count) {
     return new LeaseSettings(connections, count, listener);

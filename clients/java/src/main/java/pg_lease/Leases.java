@@ -92,7 +92,7 @@ public final class Leases implements AutoCloseable {
 
   private Leases(Source source, LeaseSettings settings) {
     provider = new Components.Provider(source, settings.connections);
-    waits = new Waits(settings.waits == null ? source::defaultWaits : () -> settings.waits);
+    waits = new Waits(settings.waits, source::defaultWaits);
     events = new Events(settings.listener);
   }
 

@@ -64,6 +64,14 @@ final class Tenures {
     tenure.ended.thenRun(() -> tenure.components.releases.releaseLater(tenure));
   }
 
+  /** Removes the place of a waiter in the background, and then ends its tenure. */
+  void giveUpPlace(Tenure tenure) {
+    Releases.PENDING.add(tenure.ended);
+    Releases releases = tenure.components.releases;
+    CompletableFuture.runAsync(() -> releases.giveUpPlace(tenure), Background::run)
+        .whenComplete((value, error) -> end(tenure));
+  }
+
   /** Ends a tenure that needs no release. */
   void remove(Tenure tenure) {
     forgetNames(tenure);

@@ -12,8 +12,9 @@ import java.util.function.Supplier;
 
 /**
  * The queues of threads that wait for leases. Only the first thread for each name asks the server.
- * It needs a slot to wait in the server's queue, and polls without one. The name that has waited
- * longest gets the next free slot.
+ * It needs a slot to block on the server, and polls without one. The name that has waited
+ * longest gets the next free slot. Behind a pooler, threads that can keep a place ask for no slot,
+ * unless the application has set a limit.
  *
  * <p>Without a limit from the application or its pool, there are four slots. The thread that takes
  * the last one adds another, as long as the server has spare connections.
@@ -24,6 +25,7 @@ import java.util.function.Supplier;
 final class Waits {
   private static final int MIN_SLOTS = 4;
 
+  final boolean hasExplicitLimit; // The application has set the option waits.
   volatile boolean isClosed;
 
   private final Supplier<Integer> limit; // The supplier returns null if there is no limit.
@@ -33,13 +35,12 @@ final class Waits {
   private final Set<Position> polling = new LinkedHashSet<>();
   private int usedSlots;
   private int autoSlots = MIN_SLOTS; // This is the number of slots if there is no limit.
-  private boolean hasWarnedOfPolling;
-  private boolean isServerFull;
   private int slotsAtShortage = Integer.MAX_VALUE;
   private long shortageAt = Clock.now();
 
-  Waits(Supplier<Integer> limit) {
-    this.limit = limit;
+  Waits(Integer explicitLimit, Supplier<Integer> defaultLimit) {
+    hasExplicitLimit = explicitLimit != null;
+    limit = hasExplicitLimit ? () -> explicitLimit : defaultLimit;
   }
 
   synchronized Position join(List<String> names) {
@@ -56,11 +57,6 @@ final class Waits {
       polling.add(position);
       assignSlot();
     }
-    if (!position.hasSlot && isServerFull && usedSlots >= autoSlots && !hasWarnedOfPolling) {
-      hasWarnedOfPolling = true;
-      Log.warn("some waiters poll instead of joining the server's queue, to save connections:"
-          + " raise LeaseSettings.waits() to let more of them queue", null);
-    }
     return position.hasSlot;
   }
 
@@ -71,7 +67,6 @@ final class Waits {
 
   /** Adjusts the slots to whether the server can spare a connection for another name. */
   synchronized void setHasSpare(boolean hasSpare) {
-    isServerFull = !hasSpare;
     autoSlots = Math.max(hasSpare ? usedSlots + 1 : usedSlots - 1, MIN_SLOTS);
     assignSlot();
   }

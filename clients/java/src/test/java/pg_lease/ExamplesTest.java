@@ -125,17 +125,6 @@ final class ExamplesTest extends Fixture {
   }
 
   @Test
-  void standbyForPoolerLeadsWithoutJoiningTheQueue() throws Exception {
-    Leases standby = closing(Recipes.connectBehindPooler(pool(4)));
-    Lease old = leases.acquire("pooled", TTL);
-    final Future<Lease> next = Background.start(() -> standby.acquire("pooled", TTL));
-    assertThrows(NotAcquired.class, () -> standby.acquire("pooled", TTL, Duration.ofSeconds(1)));
-    assertFalse(old.handOver(closing(connect())));
-    old.release();
-    next.get().release();
-  }
-
-  @Test
   void longStatementIsCancelledAtTheLoss() throws Exception {
     sql("CREATE MATERIALIZED VIEW IF NOT EXISTS sales AS SELECT pg_sleep(50)::text WITH NO DATA");
     Future<SQLException> error = Background.start(() -> assertThrows(SQLException.class,

@@ -150,7 +150,7 @@ final class OverlapTest extends Fixture {
 
   private boolean isWorthwhileAfter(Duration time, int count) {
     long sent = Clock.now() - time.toNanos();
-    overlap.handleResponse(new Session.Response(null, sent, null, null), count);
+    overlap.handleResponse(new Session.Response(null, sent, null, null, null), count);
     return overlap.isWorthwhile();
   }
 
