@@ -56,6 +56,8 @@ public:
     }
 
 private:
+    enum class Method { plain, poll, block };
+
     bool is_due(Run &run) {
         return retry([&] { return run.check(claim_, new_request()); }).is_true();
     }
@@ -191,29 +193,41 @@ private:
         return components_.batches.order().attempt(claim_, [this] { return attempt(); });
     }
 
-    // The first attempt is a lease_try. Later ones block in the server's queue, or else poll with a
-    // place, or else repeat the lease_try. A wait that has ended does not create a place.
-    Response attempt() {
-        const bool may_block = is_waiting_ && now() < until_ && wait_for_permit_or_poll();
-        const bool keeps_place =
-            is_waiting_ && !may_block && may_poll(*claim_.server) && (place_ || now() < until_);
-        if (keeps_place && !place_)
+    // Waits until the next attempt is due, and chooses how to make it. The first is a lease_try.
+    // Later ones block in the server's queue, or else poll with a place, or else repeat the
+    // lease_try. A wait that has ended does not create a place.
+    Method next_method() {
+        if (!is_waiting_)
+            return Method::plain;
+        if (now() < until_ && wait_for_permit_or_poll())
+            return Method::block;
+        if (!may_poll(*claim_.server) || (!place_ && now() >= until_))
+            return Method::plain;
+        if (!place_)
             place_.emplace(components_.places);
+        return Method::poll;
+    }
+
+    Response attempt_on(Session &session, Method method, const Request &request) {
+        // Cancel an interrupted statement, because a grant after the cleanup would block others
+        // until the lease expires.
+        const Finally if_interrupted([&] { session.abandon(); });
+        if (Response refusal = session.require(claim_.is_run, request); !refusal.is_ok())
+            return refusal;
+        if (method == Method::poll && may_poll(*session.server))
+            return poll_on(session);
+        return method == Method::block && now() < until_ ? wait_on(session) : try_on(session);
+    }
+
+    Response attempt() {
+        const Method method = next_method();
+        const bool may_block = method == Method::block;
         Request request = new_request(may_block ? Use::wait : Use::call);
         request.is_poll = is_waiting_ && !may_block;
-        const auto alone = [&](Session &session) {
-            // Cancel an interrupted statement, because a grant after the cleanup would block others
-            // until the lease expires.
-            const Finally if_interrupted([&] { session.abandon(); });
-            if (Response refusal = session.require(claim_.is_run, request); !refusal.is_ok())
-                return refusal;
-            if (keeps_place && may_poll(*session.server))
-                return poll_on(session);
-            return may_block && now() < until_ ? wait_on(session) : try_on(session);
-        };
+        const auto alone = [&](Session &session) { return attempt_on(session, method, request); };
         has_blocked_ = may_block;
         const bool was_in_doubt = std::exchange(may_be_held_, true);
-        const auto kind = keeps_place ? Batches::Kind::poll : Batches::Kind::attempt;
+        const auto kind = method == Method::poll ? Batches::Kind::poll : Batches::Kind::attempt;
         Response response = may_block || was_in_doubt
                                 ? components_.connections.with_session(request, alone)
                                 : components_.batches.submit(kind, claim_, request, alone);
@@ -221,7 +235,7 @@ private:
             claim_.token = response.value;
             claim_.server = response.server;
             warn_of_open_transaction();
-            if (keeps_place)
+            if (method == Method::poll)
                 place_->update(response.position);
         }
         if (response.is_ok() && !may_block)
