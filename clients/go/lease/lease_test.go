@@ -62,7 +62,7 @@ func TestWaitLeavesNoContext(t *testing.T) {
 	l := withoutDriver(context.Background(), time.Second)
 	before := runtime.NumGoroutine()
 	for i := 0; i < 10; i++ {
-		a := acquisition{Lease: l, ctx: foreignContext{context.Background()}, until: never}
+		a := acquisition{Lease: l, ctx: foreignContext{context.Background()}, until: never, responder: new(server)}
 		if _, err := a.wait(); err == nil {
 			t.Fatal("there is a driver")
 		}

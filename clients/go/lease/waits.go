@@ -12,18 +12,15 @@ import (
 
 const defaultMaxWaits = 4
 
-const pollingMessage = "some waiters poll instead of joining the server's queue, to save connections: " +
-	"raise lease.Waits to let more of them queue"
-
 // waits queues the waiters for each name inside the process. Only the first one waits on the server, and the next one
 // then joins the end of the server's queue, so processes take turns. Each waiter uses it from its own goroutine.
 type waits struct {
-	slots     chan struct{} // Each waiter on the server occupies a slot.
+	slots     chan struct{} // Each waiter that blocks occupies a slot.
 	growth    chan struct{} // It lets one waiter at a time request a connection beyond the slots. It is nil if the limit is fixed.
 	fullUntil atomic.Int64  // Until this instant, the server is assumed to have no spare connections.
-	onServer  atomic.Int64  // This many waiters are on the server.
+	onServer  atomic.Int64  // This many waiters block on the server.
 	polling   atomic.Int64  // This many waiters are polling or looking for a slot.
-	hasWarned atomic.Bool   // The application knows that waiters may poll.
+	isChosen  bool          // The application has passed Waits, so waiters block even behind a pooler.
 
 	// The mutex guards queues and its lists.
 	mutex  sync.Mutex
@@ -31,8 +28,7 @@ type waits struct {
 }
 
 func newWaits(config config, canConnect bool) *waits {
-	w := &waits{slots: make(chan struct{}, config.waits), queues: make(map[string]*list.List)}
-	w.hasWarned.Store(config.hasWaits)
+	w := &waits{slots: make(chan struct{}, config.waits), queues: make(map[string]*list.List), isChosen: config.hasWaits}
 	if canConnect && !config.hasWaits {
 		w.growth = make(chan struct{}, 1)
 	}
@@ -75,24 +71,22 @@ func (w *waits) leave(key string, position *list.Element) {
 	}
 }
 
-// wait runs after a failed attempt. It waits on the server if it gets a slot, and otherwise polls. All polls are
-// aligned, so that their attempts share a batch. Without batches, each waiter adds a millisecond to the interval
-// instead.
+// wait runs after a failed attempt. It blocks on the server if it gets a slot, and otherwise polls.
 func (a *acquisition) wait() (grant, error) {
-	w, at, delay := a.leases.waits, now(), pollInterval
+	w, at := a.leases.waits, now()
 	slots, growth := w.slots, w.growth
 	if at < instant(w.fullUntil.Load()) || len(slots) < cap(slots) {
 		growth = nil
 	}
-	if at < a.pollUntil {
+	if at < a.pollUntil || a.mustPoll(a.responder) {
 		slots, growth = nil, nil
 	}
-	polling := w.polling.Add(1)
-	defer w.polling.Add(-1)
-	if !a.components.batches.arePossible(at) {
-		delay = max(delay, time.Duration(polling)*pollIntervalPerWaiter)
+	if mayBlock := len(slots) < cap(slots) || len(growth) < cap(growth); !mayBlock && a.place.position == 0 && a.responder.mayPoll(a.Lease) {
+		return a.poll() // A pause would let later waiters get ahead.
 	}
-	timer := time.NewTimer(min(delay-at%pollInterval, a.until-at))
+	w.polling.Add(1)
+	defer w.polling.Add(-1)
+	timer := time.NewTimer(min(a.nextPoll(at), a.until) - at)
 	defer timer.Stop()
 	select {
 	case slots <- struct{}{}:
@@ -101,15 +95,28 @@ func (a *acquisition) wait() (grant, error) {
 	case growth <- struct{}{}:
 		return a.waitBeyondSlots()
 	case <-timer.C:
-		maySoonWait := growth != nil && at-a.began < pollingWarningDelay
-		if slots != nil && len(slots) == cap(slots) && !maySoonWait && !w.hasWarned.Swap(true) {
-			a.leases.log.warn(pollingMessage)
-		}
-		a.isPolling = true
-		return a.attempt()
+		return a.poll()
 	case <-a.ctx.Done():
 		return grant{}, a.ctx.Err()
 	}
+}
+
+// nextPoll aligns the polls without a place too, so that they share a batch. Without batches, each waiter adds a
+// millisecond to their interval instead.
+func (a *acquisition) nextPoll(at instant) instant {
+	if a.responder.mayPoll(a.Lease) {
+		return a.place.nextPoll(at)
+	}
+	delay := pollInterval
+	if !a.components.batches.arePossible(at) {
+		delay = max(delay, time.Duration(a.leases.waits.polling.Load())*pollIntervalPerWaiter)
+	}
+	return at - at%pollInterval + delay
+}
+
+func (a *acquisition) poll() (grant, error) {
+	a.isPolling = true
+	return a.attempt()
 }
 
 // waitBeyondSlots waits on the server if that has spare connections. The next waiter checks only once the server counts
@@ -146,7 +153,11 @@ func (a *acquisition) waitOnServer(onSession func()) (got grant, err error) {
 	req.waitNumber = int(a.leases.waits.onServer.Add(1))
 	defer a.leases.waits.onServer.Add(-1)
 	err = a.components.connections.with(waiting, req, func(s *session) (err error) {
+		if err := a.checkMayBlock(s); err != nil {
+			return err
+		}
 		onSession()
+		a.place.position = 0 // The wait replaces the place.
 		for {
 			began := now()
 			got, err = a.send(s, add(max(a.until-began, 0), waitSlack), a.waitStatement(a.until))
@@ -168,6 +179,20 @@ func (a *acquisition) waitOnServer(onSession func()) (got grant, err error) {
 		return grant{}, a.ctx.Err()
 	}
 	return got, err
+}
+
+// checkMayBlock rejects a session behind a pooler. The attempt can have gone directly to the server nevertheless, for
+// example if only the Fallback uses the pooler.
+func (a *acquisition) checkMayBlock(s *session) error {
+	if s.server.origin != s.origin {
+		if err := s.identify(context.Background(), a.options.attemptTimeout()); err != nil {
+			return notSent{err}
+		}
+	}
+	if a.mustPoll(s.server) {
+		return notSent{errNoConnection}
+	}
+	return nil
 }
 
 // supervise sends a wait and returns its response. It cancels the wait on the server when the context ends, or when a

@@ -62,7 +62,7 @@ func TestWaitsLeaveThePoolItsPartOfALimitThatOthersShare(t *testing.T) {
 		waiter := start(func() error { return s.run("job", forever) })
 		s.await(`SELECT sum(calls) > 1 FROM pg_stat_statements JOIN pg_database ON oid = dbid
 			WHERE datname = current_database() AND query ~ 'FROM pg_catalog.pg_stat_activity WHERE datid'`) // it has asked for room again
-		s.equal(s.query("SELECT count(*) FROM lease_waiters"), "0")
+		s.equal(s.query("SELECT count(pid) FROM lease_waiters"), "0")
 		s.is(pool.Ping(), nil)
 
 		putBack()

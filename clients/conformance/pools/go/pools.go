@@ -42,7 +42,7 @@ var pools = map[string]func() pool{
 }
 
 func openWithSettings(pool *pgxpool.Pool) (*lease.Leases, error) {
-	return lease.OpenConnector(stdlib.GetConnector(*pool.Config().ConnConfig), lease.Waits(4))
+	return lease.OpenConnector(stdlib.GetConnector(*pool.Config().ConnConfig))
 }
 
 func openWithPoolConnector(pool *pgxpool.Pool) (*lease.Leases, error) {
