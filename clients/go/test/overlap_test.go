@@ -184,7 +184,7 @@ func TestAttemptWaitsForTheReleaseOfItsNameUntilThatIsLate(t *testing.T) {
 }
 
 func TestAttemptThatWasSentJustBeforeTheReleaseOfItsNameIsRepeated(t *testing.T) {
-	const rowOfRefusal = "\x00\x01\x00\x00\x00\x01 " // It has one value, which is a space.
+	const rowOfRefusal = "\x00\x02\xff\xff\xff\xff\xff\xff\xff\xff" // It has two values, which are NULL.
 	testAlone(t, func(s *stage) {
 		server := s.useOverlap()
 		report, ended := s.hold("report", time.Hour), make(chan error, 1)
