@@ -10,7 +10,6 @@ import java.util.List;
 import java.util.concurrent.locks.Lock;
 import javax.sql.DataSource;
 import pg_lease.Lease;
-import pg_lease.LeaseSettings;
 import pg_lease.Leases;
 import pg_lease.Lost;
 
@@ -73,11 +72,6 @@ public final class Recipes {
         Lost.behind(error).orElseThrow(() -> error); // after a loss, queue again
       }
     }
-  }
-
-  /** Makes all standbys poll, as they do by default behind a transaction pooler. */
-  public static Leases connectBehindPooler(DataSource pool) {
-    return new Leases(pool, new LeaseSettings().waits(0));
   }
 
   /** Goes on leading until a successor waits, as a rolling deployment needs. */
