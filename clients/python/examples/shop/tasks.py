@@ -3,7 +3,7 @@ from django.db import connection, transaction
 
 from pg_lease import Lease, Leases
 
-leases = Leases(connection, waits=4)
+leases = Leases(connection)
 
 
 @shared_task
