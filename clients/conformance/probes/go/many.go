@@ -140,8 +140,11 @@ func runJob(ctx context.Context, id string, names, settings []string, orders <-c
 	}, options...)))
 }
 
+// The application's own connections need these settings behind a pooler, as the manual says.
+var unprepared = map[string]string{"pgx": "default_query_exec_mode=exec", "postgres": "binary_parameters=yes"}
+
 func obey(ctx context.Context, id string, l *lease.Lease, order string) (err error) {
-	db := must(sql.Open(driver, ""))
+	db := must(sql.Open(driver, unprepared[driver]))
 	defer db.Close()
 	switch order {
 	case "check":
