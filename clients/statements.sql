@@ -225,8 +225,12 @@ SELECT CASE WHEN @.lease_hand_over(:name, :owner, :successor, :token) THEN 'hand
 -- Returns whether the lease was held. It fails with 55P03 instead of waiting for a fence.
 SELECT @.lease_release_nowait(:name, :owner, :keep, :token)
 
+-- part: token_in_list
+-- A list that gives up has a place at only one name. With the token -1, the server does not warn about the others.
+COALESCE(t.token, @.lease_token(t.name, :owner), -1)
+
 -- name: release_all(names text[], owner text, tokens bigint[], keep interval)
-SELECT bool_and(@.lease_release_nowait(t.name, :owner, :keep, t.token)) IS NOT FALSE FROM <tenures>
+SELECT bool_and(@.lease_release_nowait(t.name, :owner, :keep, <token_in_list>)) IS NOT FALSE FROM <tenures>
 
 -- name: release_one_async(name text, owner text, token bigint)
 -- Each _async variant lacks the last parameter, has the same response, and lets the hosted script commit without flushing
@@ -234,7 +238,8 @@ SELECT bool_and(@.lease_release_nowait(t.name, :owner, :keep, t.token)) IS NOT F
 SELECT 1 = ALL (lease_internal.release_async(ARRAY[:name], ARRAY[:owner], ARRAY[:token], false))
 
 -- name: release_all_async(names text[], owner text, tokens bigint[])
-SELECT 1 = ALL (lease_internal.release_async(:names, array_fill(:owner::text, ARRAY[cardinality(:names)]), :tokens, false))
+SELECT 1 = ALL (lease_internal.release_async(
+    :names, array_fill(:owner::text, ARRAY[cardinality(:names)]), ARRAY(SELECT <token_in_list> FROM <tenures>), false))
 
 -- name: release_owner(owner text)
 -- Returns an array of the names that it has released.

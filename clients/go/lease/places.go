@@ -1,9 +1,6 @@
 package lease
 
-import (
-	"strconv"
-	"time"
-)
+import "strconv"
 
 // A place is what a waiter that polls knows about its position in the server's queue. Its acquisition uses it, so it
 // needs no lock. "Places" in doc/internals/waiting.md has the protocol.
@@ -64,11 +61,11 @@ func (a *acquisition) pollAlone(s *session) (grant, error) {
 	return got, err
 }
 
-// giveUpPlace also releases a tenure that was handed over meanwhile. It retries only while that hand-over has not
-// committed, and ignores any other failure, because the place and the tenure soon lapse.
+// giveUpPlace also releases a tenure that was handed over meanwhile. If that hand-over has not committed, the release
+// continues in the background. Any other failure is ignored, because the place and the tenure soon lapse.
 func (l *Lease) giveUpPlace() {
-	r, deadline := release{lease: l, attemptTimeout: giveUpTimeout}, now()+giveUpTimeout
-	for hasState(r.attempt(now(), deadline), "55P03") && now()+fenceBackoff.min < deadline {
-		time.Sleep(fenceBackoff.min)
+	r := release{lease: l, attemptTimeout: giveUpTimeout, expiry: now() + l.options.ttl}
+	if hasState(r.attempt(now(), now()+giveUpTimeout), "55P03") {
+		l.inBackground(func() { r.runInBackground(nil) })
 	}
 }

@@ -74,13 +74,13 @@ exports.handOver = "SELECT CASE WHEN @.lease_hand_over($1, $2, $3, $4::bigint) T
 exports.releaseOne = "SELECT @.lease_release_nowait($1, $2, $4::interval, $3::bigint)";
 
 // release_all(names text[], owner text, tokens bigint[], keep interval)
-exports.releaseAll = "SELECT pg_catalog.bool_and(@.lease_release_nowait(t.name, $2, $4::interval, t.token)) IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $3::bigint[]) AS t (name, token)";
+exports.releaseAll = "SELECT pg_catalog.bool_and(@.lease_release_nowait(t.name, $2, $4::interval, COALESCE(t.token, @.lease_token(t.name, $2), -1))) IS NOT FALSE FROM UNNEST($1::pg_catalog.text[], $3::bigint[]) AS t (name, token)";
 
 // release_one_async(name text, owner text, token bigint)
 exports.releaseOneAsync = "SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async(ARRAY[$1], ARRAY[$2], ARRAY[$3::bigint], false))";
 
 // release_all_async(names text[], owner text, tokens bigint[])
-exports.releaseAllAsync = "SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async($1::pg_catalog.text[], pg_catalog.array_fill($2::pg_catalog.text, ARRAY[pg_catalog.cardinality($1::pg_catalog.text[])]), $3::bigint[], false))";
+exports.releaseAllAsync = "SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async( $1::pg_catalog.text[], pg_catalog.array_fill($2::pg_catalog.text, ARRAY[pg_catalog.cardinality($1::pg_catalog.text[])]), ARRAY(SELECT COALESCE(t.token, @.lease_token(t.name, $2), -1) FROM UNNEST($1::pg_catalog.text[], $3::bigint[]) AS t (name, token)), false))";
 
 // release_owner(owner text)
 exports.releaseOwner = "SELECT @.lease_release_all($1)";

@@ -75,13 +75,13 @@ HAND_OVER = "SELECT CASE WHEN @.lease_hand_over(%(name)s, %(owner)s, %(successor
 RELEASE_ONE = "SELECT @.lease_release_nowait(%(name)s, %(owner)s, %(keep)s::interval, %(token)s::bigint)"
 
 # release_all(names text[], owner text, tokens bigint[], keep interval)
-RELEASE_ALL = "SELECT pg_catalog.bool_and(@.lease_release_nowait(t.name, %(owner)s, %(keep)s::interval, t.token)) IS NOT FALSE FROM UNNEST(%(names)s::pg_catalog.text[], %(tokens)s::bigint[]) AS t (name, token)"
+RELEASE_ALL = "SELECT pg_catalog.bool_and(@.lease_release_nowait(t.name, %(owner)s, %(keep)s::interval, COALESCE(t.token, @.lease_token(t.name, %(owner)s), -1))) IS NOT FALSE FROM UNNEST(%(names)s::pg_catalog.text[], %(tokens)s::bigint[]) AS t (name, token)"
 
 # release_one_async(name text, owner text, token bigint)
 RELEASE_ONE_ASYNC = "SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async(ARRAY[%(name)s], ARRAY[%(owner)s], ARRAY[%(token)s::bigint], false))"
 
 # release_all_async(names text[], owner text, tokens bigint[])
-RELEASE_ALL_ASYNC = "SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async(%(names)s::pg_catalog.text[], pg_catalog.array_fill(%(owner)s::pg_catalog.text, ARRAY[pg_catalog.cardinality(%(names)s::pg_catalog.text[])]), %(tokens)s::bigint[], false))"
+RELEASE_ALL_ASYNC = "SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async( %(names)s::pg_catalog.text[], pg_catalog.array_fill(%(owner)s::pg_catalog.text, ARRAY[pg_catalog.cardinality(%(names)s::pg_catalog.text[])]), ARRAY(SELECT COALESCE(t.token, @.lease_token(t.name, %(owner)s), -1) FROM UNNEST(%(names)s::pg_catalog.text[], %(tokens)s::bigint[]) AS t (name, token)), false))"
 
 # release_owner(owner text)
 RELEASE_OWNER = "SELECT @.lease_release_all(%(owner)s)"

@@ -95,6 +95,7 @@ my %scenarios = (
 		{
 			$successor->runs('busy', "late-$names", name => $names, wait => 1);
 			$s->expect_is($s->all_waiting, 0, 'places after the end of a wait');
+			$s->expect_is($s->logged('WARNING'), 0, 'warnings of the server');
 		}
 		line_up($s, $successor, $killed);
 		$holder->order(hand_over => 'job');
@@ -165,6 +166,19 @@ my %scenarios = (
 		serve($s, @waiters);
 		$s->expect_is($s->grants, 3, 'tenures');
 	}, @options ],
+	157 => [ 'a hand-over that commits after its waiter has given up leaves the lease free', 7, sub {
+		my ($s) = @_;
+		my $jobs = $s->jobs(PROBE_WAITS => 0);
+		$jobs->runs('done', 'first');
+		$s->hold;
+		$jobs->run('job', wait => 5);
+		$s->wait_until(sub { $s->places }, 'it has a place');
+		my $handing_over = $s->begin(q{SELECT 1/lease_hand_over('job', 'harness')::int});
+		$jobs->ends('busy', 'job');
+		$handing_over->must('COMMIT');
+		$s->wait_until(sub { !$s->held }, 'the lease is free');
+		$s->expect_is($s->last_end('job'), 'released', 'the end of the tenure');
+	}, @options, load => 0.25 ],
 );
 
 sub scenarios { return %scenarios }

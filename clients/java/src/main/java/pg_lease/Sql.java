@@ -77,13 +77,13 @@ HAND_OVER("SELECT CASE WHEN @.lease_hand_over(?::pg_catalog.text, ?::pg_catalog.
 RELEASE_ONE("SELECT @.lease_release_nowait(?::pg_catalog.text, ?::pg_catalog.text, ?::interval, ?::bigint)", 0, 1, 3, 2),
 
 // release_all(names text[], owner text, tokens bigint[], keep interval)
-RELEASE_ALL("SELECT pg_catalog.bool_and(@.lease_release_nowait(t.name, ?::pg_catalog.text, ?::interval, t.token)) IS NOT FALSE FROM UNNEST(?::pg_catalog.text[], ?::bigint[]) AS t (name, token)", 1, 3, 0, 2),
+RELEASE_ALL("SELECT pg_catalog.bool_and(@.lease_release_nowait(t.name, ?::pg_catalog.text, ?::interval, COALESCE(t.token, @.lease_token(t.name, ?::pg_catalog.text), -1))) IS NOT FALSE FROM UNNEST(?::pg_catalog.text[], ?::bigint[]) AS t (name, token)", 1, 3, 1, 0, 2),
 
 // release_one_async(name text, owner text, token bigint)
 RELEASE_ONE_ASYNC("SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async(ARRAY[?::pg_catalog.text], ARRAY[?::pg_catalog.text], ARRAY[?::bigint], false))", 0, 1, 2),
 
 // release_all_async(names text[], owner text, tokens bigint[])
-RELEASE_ALL_ASYNC("SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async(?::pg_catalog.text[], pg_catalog.array_fill(?::pg_catalog.text::pg_catalog.text, ARRAY[pg_catalog.cardinality(?::pg_catalog.text[])]), ?::bigint[], false))", 0, 1, 0, 2),
+RELEASE_ALL_ASYNC("SELECT 1 OPERATOR(pg_catalog.=) ALL (lease_internal.release_async( ?::pg_catalog.text[], pg_catalog.array_fill(?::pg_catalog.text::pg_catalog.text, ARRAY[pg_catalog.cardinality(?::pg_catalog.text[])]), ARRAY(SELECT COALESCE(t.token, @.lease_token(t.name, ?::pg_catalog.text), -1) FROM UNNEST(?::pg_catalog.text[], ?::bigint[]) AS t (name, token)), false))", 0, 1, 0, 1, 0, 2),
 
 // release_owner(owner text)
 RELEASE_OWNER("SELECT @.lease_release_all(?::pg_catalog.text)", 0),
