@@ -155,16 +155,24 @@ my %scenarios = (
 	156 => [ 'a waiter beyond the limit has a place too, and a lost response costs it neither that nor the lease', 5, sub {
 		my ($s) = @_;
 		$s->relay;
-		my @waiters = ($s->jobs(PROBE_WAITS => 0), $s->jobs);
+		my ($list, $single, $blocking) = map { $s->jobs(PROBE_WAITS => $_) } 0, 0, 1;
 		$s->hold;
-		line_up($s, @waiters);
+		$list->run('job', name => 'job,other', wait => 150);
+		$s->wait_until(sub { $s->waiting }, 'the list queues', $s->time_to_start);
+		line_up($s, $single, $blocking);
 		$s->expect_is($s->blocking, 1, 'waiters that block');
-		my $logins = $s->logged('connection authorized');
-		$s->lose_answer_about(":$waiters[0]{probe}{pid}:");
-		$s->wait_until(sub { $s->logged('connection authorized') > $logins }, 'a poll has lost its response');
+		for my $owner (map { ":$_->{probe}{pid}:" } $list, $single)
+		{
+			my $logins = $s->logged('connection authorized');
+			$s->lose_answer_about($owner);
+			$s->wait_until(sub { $s->logged('connection authorized') > $logins }, 'a poll has lost its response');
+			my $mentions = $s->logged($owner);
+			$s->wait_until(sub { $s->logged($owner) > $mentions + 2 }, 'it polls again');
+		}
 		$s->release;
-		serve($s, @waiters);
-		$s->expect_is($s->grants, 3, 'tenures');
+		$list->finish('job');
+		serve($s, $single, $blocking);
+		$s->expect_is($s->grants, 4, 'tenures');
 	}, @options ],
 	157 => [ 'a hand-over that commits after its waiter has given up leaves the lease free', 7, sub {
 		my ($s) = @_;
