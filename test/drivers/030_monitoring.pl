@@ -68,7 +68,7 @@ is_deeply([ grep { $tests !~ /alertname: $_\n\s+exp_alerts:\n/ } @alerts ], [], 
 $look->must($_) for grep { /\w/ } split /;\n/, examples('monitoring/role.sql');
 my $start = examples('monitoring/exporter.sh');
 my $connection = join ' ', 'host=' . $node->host, 'port=' . $node->port, 'dbname=postgres', 'user=monitor';
-is($start =~ s/^DATA_SOURCE_NAME='[^']*'/DATA_SOURCE_NAME='$connection'/, 1, 'the example names the database');
+is($start =~ s/^DATA_SOURCE_NAME='[^']*'/DATA_SOURCE_NAME='$connection'/m, 1, 'the example names the database');
 is($start =~ s{=monitoring/}{=$monitoring/}, 1, 'and the queries');
 $start =~ s/\n\z/ --web.listen-address=$url{exporter}\n/;
 my $exporter = background('exporter', 'sh', '-c', $start);
