@@ -61,6 +61,12 @@ my ($pooler, %pooled, $full_pooler, $unchecked, $occupant);
 if ($has_pooler)
 {
 	$pooler = Lease::Pooler->start($node, transaction => 5, relay => $nat_port);
+
+	# With only one server connection, the pooler would open a working one for the second run.
+	my @openers = map { Lease::Session->connect($pooler, database => 'transaction') } 1, 2;
+	$_->must('BEGIN') for @openers;
+	$_->must('COMMIT') for @openers;
+	$_->quit for @openers;
 	for my $name ('forgotten', 'unheard')
 	{
 		sql("SELECT lease_try('$name', 'other', '1 h')");
