@@ -278,16 +278,18 @@ test('pgbouncer survives a wait that is aborted while the server is silent', asy
   });
   await once(pooler.stderr, 'data');
 
-  const [own] = open(t, { database, port });
-  const stop = new AbortController();
   await holdElsewhere('bounced');
-  const waiting = own.run('bounced', { ttl: 1000, wait: Infinity, signal: stop.signal }, fail);
-  await queued('bounced');
-  isSilent = true;
-  stop.abort();
-  await assert.rejects(waiting, { name: 'AbortError' });
-  isSilent = false;
-  for (const socket of sockets) socket.destroy();
-  assert.equal(await own.run('after the silence', { wait: 10_000 }, () => {}), true);
+  for (const waits of [1, undefined]) {
+    const [own] = open(t, { database, port }, { waits });
+    const stop = new AbortController();
+    const waiting = own.run('bounced', { ttl: 1000, wait: Infinity, signal: stop.signal }, fail);
+    await until(`EXISTS (SELECT FROM lease_waiters WHERE name = 'bounced' AND (pid IS NULL) = ${!waits})`);
+    isSilent = true;
+    stop.abort();
+    await assert.rejects(waiting, { name: 'AbortError' });
+    isSilent = false;
+    for (const socket of sockets) socket.destroy();
+    assert.equal(await own.run('after the silence', { wait: 10_000 }, () => {}), true);
+  }
   assert.equal(pooler.signalCode ?? pooler.exitCode, null);
 });
