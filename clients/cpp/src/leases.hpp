@@ -27,7 +27,7 @@ public:
 
     // Takes a connection string or URI, as PQconnectdb does. If it is empty, the PG* environment
     // variables apply. Connections are opened when they are needed. Of several hosts, the library
-    // chooses the primary, unless you set target_session_attrs. A service file cannot set it to
+    // prefers the primary, unless you set target_session_attrs. A service file cannot set it to
     // "any".
     explicit Leases(std::string connection = "", const Limits &limits = {}, OnEvent on_event = {})
         : shared_(std::make_shared<detail::Shared>(std::move(connection), nullptr, limits,

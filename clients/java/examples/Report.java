@@ -1,3 +1,7 @@
+// Runs a job on one machine. After `make -C clients/java`, start it with:
+//   java -cp clients/java/build/pg-lease.jar:/usr/share/java/postgresql.jar \
+//     clients/java/examples/Report.java jdbc:postgresql://localhost/jobs
+
 import java.time.Duration;
 import pg_lease.Leases;
 

@@ -30,7 +30,11 @@ class Error(Exception):
 
 
 class Lost(Error):
-    """The lease is lost. Stop working, because another owner can now acquire it."""
+    """The lease is lost. Stop working, because another owner can now acquire it.
+
+    If the loss causes an error of a driver or framework, that error is also an instance of Lost
+    when it leaves the `with` block or `run`.
+    """
 
     __module__ = "pg_lease"
 

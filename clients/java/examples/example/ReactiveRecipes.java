@@ -20,7 +20,10 @@ public final class ReactiveRecipes {
     return leases.run("report", Duration.ofSeconds(30), lease -> report.block());
   }
 
-  /** Holds the lease of an order until the work completes, fails or is cancelled. */
+  /**
+   * Holds the lease of an order until the work completes, fails or is cancelled. Both acquire and
+   * close block, so they run outside the event loop.
+   */
   public static <T> Mono<T> lockOrder(Leases leases, long id, Function<Lease, Mono<T>> work) {
     return Mono.using(
         () -> leases.acquire("order-" + id, Duration.ofSeconds(30), Duration.ofSeconds(10)),

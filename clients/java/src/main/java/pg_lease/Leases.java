@@ -64,8 +64,9 @@ public final class Leases implements AutoCloseable {
    *
    * <p>With any other data source, each call borrows a connection, and one stays borrowed while a
    * lease is held or awaited. The library borrows on its own threads, so the data source must not
-   * depend on a request's ThreadLocal. Instead of passing Spring's AbstractRoutingDataSource,
-   * create a Leases object for each database.
+   * depend on a request's ThreadLocal. If it does, pass the plain pool behind it. Instead of
+   * passing Spring's AbstractRoutingDataSource, create a Leases object for each database, or a job
+   * can be skipped, or with an InheritableThreadLocal, run twice.
    */
   public Leases(DataSource source) {
     this(source, new LeaseSettings());
@@ -296,7 +297,10 @@ public final class Leases implements AutoCloseable {
     Connection connect() throws SQLException;
   }
 
-  /** A job that runs while the lease is held. */
+  /**
+   * A job that runs while the lease is held. It must be done when it returns, because the library
+   * then records a success and releases the lease.
+   */
   public interface Work<E extends Exception> {
     void run(Lease lease) throws E;
   }
