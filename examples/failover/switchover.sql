@@ -2,11 +2,15 @@
 -- that has the extension, and only if the old primary was shut down cleanly, outside a recovery period, while this
 -- standby was connected.
 \set ON_ERROR_STOP on
-SELECT lease_recovery_end();  -- also loads the setting
+SELECT extnamespace::regnamespace AS schema FROM pg_extension WHERE extname = 'lease' \gset
+SELECT :schema.lease_recovery_end();  -- also loads the setting
 DO $$ BEGIN
     IF current_setting('lease.failover_grace') = '0' THEN
         RAISE 'lease.failover_grace is already 0, so failovers are not protected'
             USING HINT = 'If this script was interrupted, restore the setting with ALTER SYSTEM, and reload.';
+    ELSIF (SELECT source NOT IN ('default', 'configuration file') FROM pg_settings WHERE name = 'lease.failover_grace') THEN
+        RAISE 'lease.failover_grace is set for this database, role or connection, so ALTER SYSTEM cannot lower it'
+            USING HINT = 'Let this period pass. To skip the next one, move the setting to postgresql.conf.';
     END IF;
 END $$;
 SELECT current_setting(name) AS usual, sourcefile LIKE '%/postgresql.auto.conf' IS TRUE AS was_altered

@@ -91,6 +91,12 @@ subtest 'the steps of the manual' => sub {
 	$node->safe_psql('extension', examples('failover/switchover.sql'));
 	is($node->safe_psql('extension', $altered), '{1s}', 'they also restore a value from ALTER SYSTEM');
 
+	$node->safe_psql('postgres', 'CREATE DATABASE other');
+	$node->safe_psql('other', 'CREATE SCHEMA "My leases"; CREATE EXTENSION lease SCHEMA "My leases"');
+	like($node->safe_psql('other', examples('failover/switchover.sql')), qr/granted again/, 'they find the extension outside the search path');
+	$node->safe_psql('other', q{ALTER DATABASE other SET lease.failover_grace = '1s'});
+	like(($node->psql('other', examples('failover/switchover.sql')))[2], qr/ALTER SYSTEM cannot lower it/, 'they refuse a setting of the database');
+
 	$node->safe_psql('extension', q{SELECT lease_recovery_end(); ALTER SYSTEM SET lease.failover_grace = 0; SELECT pg_reload_conf()});
 	$node->poll_query_until('extension', q{SELECT current_setting('lease.failover_grace') = '0'}) or BAIL_OUT('no reload');
 	like(($node->psql('extension', examples('failover/switchover.sql')))[2], qr/is already 0/, 'they report an earlier interruption');
