@@ -17,8 +17,6 @@ import (
 
 var fenced sync.Map // the transactions that the order "fence" has left open, by ID
 
-var recoveryEnd func(error) (time.Time, bool) // recovery.go sets it
-
 // many runs jobs in one process, by the orders of the input.
 func many() {
 	var settings []lease.Setting
@@ -74,7 +72,7 @@ func acquire(id, name string, wait time.Duration) {
 		err = l.Release()
 	}
 	result := outcome(err)
-	if end, isRecovering := recoveryEnd(err); isRecovering && result == "busy" {
+	if end, isRecovering := lease.RecoveryEnd(err); isRecovering && result == "busy" {
 		result = fmt.Sprintf("recovering %.3f", float64(end.UnixMilli())/1000)
 	}
 	tell("end " + id + " " + result)
