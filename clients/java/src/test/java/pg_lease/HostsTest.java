@@ -110,6 +110,8 @@ final class HostsTest extends Fixture {
       assertThrows(SQLException.class, () -> machine.run("job", TTL, NEVER));
       assertFalse(machine.run("done", OPTIONS.once("key"), NEVER));
     }
+    assertEquals(READ_ONLY, refusal(new Leases(url, null, null)));
+    assertEquals("08001", refusal(new Leases(url + "&targetServerType=primary", null, null)));
     next.control("promote");
     if (sql("SELECT to_regnamespace('lease_internal')") != null) {
       sql(Server.url(next), "CALL lease_internal.configure('failover_grace', '0')");
