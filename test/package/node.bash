@@ -19,7 +19,7 @@ git -C "$tmp/lease" -c user.name=test -c user.email=test@lease.invalid commit --
 
 from_package() { npm pack ../lease/clients/node && npm install ./pg-lease-*.tgz pg; }
 from_clone() { npm install --install-links ../lease/clients/node pg; }
-from_git() { npx --yes pnpm@10.34.10 add "git+file://$tmp/lease#path:clients/node" pg; }
+from_git() { npx --yes pnpm@12.31.0 add "git+file://$tmp/lease#path:clients/node" pg; }
 runs_example() { [ "$(node job.mjs)" = $'page 1\npage 2\npage 3' ]; }
 
 for install in from_package from_clone from_git; do

@@ -173,7 +173,7 @@ class Leases {
 
   /** Waits only for those calls that have rejected early, because the application can await the others itself. */
   async end() {
-    await this.#disconnectAfter(() => [...this.#tenures.keys()].some(({ rejection }) => rejection.hasHappened));
+    await this.#disconnectAfter(() => this.#tenures.keys().some(({ rejection }) => rejection.hasHappened));
   }
 
   /** Tells all holders and waiters to stop, and blocks for up to the close timeout plus the disconnect timeout. */
@@ -213,7 +213,7 @@ class Leases {
     if (this.#isClosed || !this.#source.hasNewUser()) return this.#components[0];
     const current = new Components(this.#source, this.#limits, this.#events);
     current.connections.hasConnected = this.#components[0].connections.hasConnected;
-    const withCalls = new Set([...this.#tenures.values()].map(({ components }) => components));
+    const withCalls = new Set(this.#tenures.values().map(({ components }) => components));
     const earlier = this.#components;
     this.#components = [current];
     for (const components of earlier) {

@@ -4,7 +4,6 @@ import { spawnSync } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
-import { transformSync } from 'esbuild';
 import pg from 'pg';
 
 import { Lost } from 'pg-lease';
@@ -51,7 +50,7 @@ function runUsing(call) {
       await using lease = await leases.${call};
       console.log('ran');
     }`;
-  const options = { input: transformSync(source, { target: 'node20' }).code, cwd: new URL('..', import.meta.url) };
+  const options = { input: source, cwd: new URL('..', import.meta.url) };
   return spawnSync(process.execPath, ['--input-type=module'], { ...options, encoding: 'utf8' });
 }
 

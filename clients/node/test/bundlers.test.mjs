@@ -30,7 +30,7 @@ for (const [mode, options] of Object.entries(ESBUILD_MODES))
       }
       main().catch((error) => console.log(error instanceof Lost));`;
     const stdin = { contents, resolveDir: library };
-    const built = buildSync({ stdin, bundle: true, platform: 'node', target: 'node20', write: false, ...options });
+    const built = buildSync({ stdin, bundle: true, platform: 'node', target: 'node26', write: false, ...options });
     const type = `--input-type=${options.format === 'esm' ? 'module' : 'commonjs'}`;
     const input = built.outputFiles[0].text;
     assert.equal(execFileSync(process.execPath, [type], { cwd: library, input, encoding: 'utf8' }), 'true\n');

@@ -124,8 +124,8 @@ test('a renewal without an answer gets more time at each try, although logins ar
       void setTimeout(800).then(() => super.emit(event, data) && this.resume());
     }
   }
-  let onEvent;
-  const isRenewed = new Promise((resolve) => (onEvent = ({ kind }) => kind === 'renewal' && resolve()));
+  const { promise: isRenewed, resolve } = Promise.withResolvers();
+  const onEvent = ({ kind }) => kind === 'renewal' && resolve();
   const [own] = open(t, { database, stream: () => new SlowRenewals() }, { onEvent });
   const ran = await own.run('slow leader', { ttl: 9000 }, (lease) =>
     own.run('beside it', { ttl: 1000 }, () => Promise.race([isRenewed, once(lease.signal, 'abort')])).catch(() => {}),

@@ -5,7 +5,6 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { transformSync } from 'esbuild';
 
 import { Lost, NotAcquired } from 'pg-lease';
 
@@ -13,6 +12,7 @@ import { cancelOnLoss } from '../examples/cancel.mjs';
 import { leadUntilRelieved } from '../examples/hand-over.mjs';
 import { sendInvoices } from '../examples/invoices.mjs';
 import { runForLeader } from '../examples/leader.mjs';
+import { shipOrder } from '../examples/using.mts';
 import { breakLease, db, fail, leases, pool, sql, state, until } from './server.mjs';
 
 test('example: a job', async () => {
@@ -30,9 +30,6 @@ test('example: a lock', () => {
 });
 
 test('example: a block with "await using" runs only with the lease', async () => {
-  const source = readFileSync(new URL('../examples/using.mts', import.meta.url), 'utf8');
-  const { code } = transformSync(source, { loader: 'ts', target: 'node20' });
-  const { shipOrder } = await import(`data:text/javascript,${encodeURIComponent(code)}`);
   await shipOrder(leases, () => assert.rejects(shipOrder(leases, fail), NotAcquired));
   assert.equal(await state('order-42'), 'free, released');
 });
