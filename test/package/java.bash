@@ -21,14 +21,14 @@ prints_pages() {
 # runs_example CLASS_PATH
 runs_example() { prints_pages -cp "$1" clients/java/examples/Report.java; }
 # class_path PROJECT
-class_path() { mvn -B -f "$1" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath -Dmdep.outputFile="$dir/path"; }
+class_path() { mvn -B -f "$1" org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath -Dmdep.outputFile="$dir/path"; }
 resolves_dependency() {
     class_path clients/java/examples && runs_example "$(<"$dir/path")" && ! grep -i 'shedlock\|spring' "$dir/path"
 }
 # The real compiler builds both Kotlin examples. Its dependencies include the library for coroutines.
 runs_in_kotlin() {
     mkdir "$dir/kotlin"
-    sed 's|<groupId>pg-lease<|<groupId>org.jetbrains.kotlin<|; s|>pg-lease<|>kotlin-compiler-embeddable<|; s|>'"$version"'<|>2.4.21<|' \
+    sed 's|<groupId>pg-lease<|<groupId>org.jetbrains.kotlin<|; s|>pg-lease<|>kotlin-compiler-embeddable<|; s|>'"$version"'<|>2.5.0<|' \
         clients/java/examples/pom.xml >"$dir/kotlin/pom.xml"
     class_path "$dir/kotlin" &&
         java -XX:TieredStopAtLevel=1 -cp "$(<"$dir/path")" org.jetbrains.kotlin.cli.jvm.K2JVMCompiler -no-stdlib \

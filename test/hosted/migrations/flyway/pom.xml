@@ -8,7 +8,7 @@
       <plugin>
         <groupId>org.flywaydb</groupId>
         <artifactId>flyway-maven-plugin</artifactId>
-        <version>11.14.1</version>
+        <version>13.15.0</version>
         <configuration>
           <url>jdbc:postgresql://${env.PGHOST}:${env.PGPORT}/${env.PGDATABASE}</url>
           <user>${env.PGUSER}</user>
@@ -21,7 +21,7 @@
           <dependency>
             <groupId>org.flywaydb</groupId>
             <artifactId>flyway-database-postgresql</artifactId>
-            <version>11.14.1</version>
+            <version>13.15.0</version>
           </dependency>
           <dependency>
             <groupId>org.postgresql</groupId>
