@@ -5,6 +5,10 @@
 <suppressions>
   <!-- The name is the same in all languages. -->
   <suppress checks="PackageName" files="."/>
+  <!-- These programs are built without Maven, so they need no folder for each package. -->
+  <suppress checks="PackageDeclaration" files="/(conformance|bench)/|/Report\.java$"/>
+  <!-- The README quotes and explains these beans. -->
+  <suppress checks="MissingJavadocMethod" files="/LeaseBeans\.java$"/>
   <!-- This file is generated. -->
   <suppress checks="." files="/Sql\.java$"/>
 </suppressions>

@@ -1,5 +1,3 @@
-import java.io.BufferedReader;
-import java.io.InputStreamReader;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
@@ -19,7 +17,6 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.Lock;
-import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Collectors;
 import org.redisson.Redisson;
 import org.redisson.api.RedissonClient;
@@ -60,10 +57,9 @@ final class Bench {
   public static void main(String[] arguments) {
     try {
       Bench bench = new Bench(arguments[0], Integer.parseInt(arguments[1]));
-      BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
-      for (String line; (line = input.readLine()) != null;) {
+      for (String line; (line = IO.readln()) != null;) {
         String[] words = line.split(" ");
-        System.out.println(words[0].equals("hold") ? bench.hold(Integer.parseInt(words[1]))
+        IO.println(words[0].equals("hold") ? bench.hold(Integer.parseInt(words[1]))
             : bench.measure(words[0], Double.parseDouble(words[1])));
       }
       System.exit(0);
@@ -134,20 +130,17 @@ final class Bench {
     return wasLocked;
   }
 
-  /** Returns the nanoseconds that it has slept. Thread.sleep() would round to milliseconds. */
-  private static long sleep() {
+  /** Returns the nanoseconds that it has slept. */
+  private static long sleep() throws InterruptedException {
     long began = System.nanoTime();
-    long end = began + ThreadLocalRandom.current().nextLong(LONGEST_SLEEP.toNanos());
-    while (System.nanoTime() < end) {
-      LockSupport.parkNanos(end - System.nanoTime());
-    }
+    Thread.sleep(Duration.ofNanos(ThreadLocalRandom.current().nextLong(LONGEST_SLEEP.toNanos())));
     return System.nanoTime() - began;
   }
 
   private Contender library() {
     Leases.Options options = new Leases.Options(TTL);
-    return (worker, name, wait, body) ->
-        leases.run(name, options.waitFor(wait), lease -> body.call());
+    return (_, name, wait, body) ->
+        leases.run(name, options.waitFor(wait), _ -> body.call());
   }
 
   /** Redisson's default is a ttl of 30 s, with renewals. */
@@ -156,7 +149,7 @@ final class Bench {
     config.useSingleServer().setAddress(ENV.get("REDIS_URL"))
         .setConnectionPoolSize(workers).setConnectionMinimumIdleSize(workers);
     RedissonClient redis = Redisson.create(config);
-    return (worker, name, wait, body) -> {
+    return (_, name, wait, body) -> {
       Lock lock = redis.getLock(name);
       if (wait.equals(Leases.Options.FOREVER)) {
         lock.lock();
@@ -180,7 +173,7 @@ final class Bench {
         + " WHERE name = ? AND lock_until <= clock_timestamp()";
     String release =
         "UPDATE shedlock SET lock_until = clock_timestamp() WHERE locked_by = ? AND name = ?";
-    return (worker, name, wait, body) -> {
+    return (worker, name, _, body) -> {
       if (!update(connections.get(worker), take, "worker " + worker, name)) {
         return false;
       }

@@ -6,16 +6,16 @@ import java.time.Duration;
 import pg_lease.Leases;
 
 class Report {
-  public static void main(String[] arguments) throws Exception {
+  void main(String[] arguments) throws Exception {
     Leases leases = new Leases(arguments[0], "app", "secret");
     boolean ran = leases.run("report", Duration.ofSeconds(30), lease -> {
       for (int page = 1; page <= 3; page++) {
         lease.check(); // throws pg_lease.Lost if the lease is lost
-        System.out.println("page " + page);
+        IO.println("page " + page);
       }
     });
     if (!ran) {
-      System.out.println("another process does the job");
+      IO.println("another process does the job");
     }
   }
 }

@@ -143,7 +143,7 @@ public final class Application {
   }
 
   private CountDownLatch gate(String name) {
-    return gates.computeIfAbsent(name, absent -> new CountDownLatch(1));
+    return gates.computeIfAbsent(name, _ -> new CountDownLatch(1));
   }
 
   private static Duration seconds(String number) {

@@ -62,7 +62,7 @@ final class Probe {
   private static void block(Lease lease) throws InterruptedException {
     lease.check();
     tell("tick");
-    Thread.sleep(ttl.toMillis());
+    Thread.sleep(ttl);
     work(lease);
   }
 
@@ -80,7 +80,7 @@ final class Probe {
   private static boolean goesOnAnyway() {
     try {
       return input.goesOn();
-    } catch (InterruptedException error) {
+    } catch (InterruptedException _) {
       return true;
     }
   }
@@ -88,7 +88,7 @@ final class Probe {
   private static void fail(Lease lease) throws OwnException {
     try {
       work(lease);
-    } catch (Lost | InterruptedException error) {
+    } catch (Lost | InterruptedException _) {
       throw new OwnException();
     }
     throw new OwnException();
@@ -142,14 +142,15 @@ final class Probe {
   private static void fenceInAutocommit(Lease lease) throws SQLException, InterruptedException {
     try (Connection db = connect()) {
       lease.fence(db);
-    } catch (SQLException error) {
+    } catch (SQLException _) {
       tell("refused");
     }
     work(lease);
   }
 
   private static void query(Lease lease) throws SQLException {
-    try (Connection db = connect(); Statement statement = db.createStatement()) {
+    try (Connection db = connect();
+        Statement statement = db.createStatement()) {
       lease.onLost(statement::cancel);
       statement.execute("SELECT pg_sleep(20)");
     } catch (SQLException error) {
@@ -225,16 +226,16 @@ final class Probe {
     } catch (NotAcquired error) {
       return error.recoveryEnd().map(end -> "recovering " + end.getEpochSecond() + "."
           + String.format("%09d", end.getNano())).orElse("busy");
-    } catch (InterruptedException error) {
+    } catch (InterruptedException _) {
       return "busy";
     } catch (Lost error) {
       System.err.println(error.getMessage());
       return "lost";
-    } catch (OwnException error) {
+    } catch (OwnException _) {
       return "own";
     } catch (Exception error) {
       error.printStackTrace();
-      return "error " + (error instanceof SQLException ? ((SQLException) error).getSQLState() : "");
+      return "error " + (error instanceof SQLException refusal ? refusal.getSQLState() : "");
     }
   }
 
@@ -273,9 +274,7 @@ final class Probe {
     private Thread waiting;
 
     Input() {
-      Thread reader = new Thread(this::read);
-      reader.setDaemon(true);
-      reader.start();
+      Thread.ofPlatform().daemon().start(this::read);
     }
 
     private void read() {

@@ -17,7 +17,7 @@ public final class ReactiveRecipes {
   /** Runs a reactive job on one machine. Without block(), nothing would subscribe to the job. */
   public static boolean runReport(Leases leases, Mono<?> report)
       throws SQLException, InterruptedException {
-    return leases.run("report", Duration.ofSeconds(30), lease -> report.block());
+    return leases.run("report", Duration.ofSeconds(30), _ -> report.block());
   }
 
   /**

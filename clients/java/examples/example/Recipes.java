@@ -39,7 +39,8 @@ public final class Recipes {
   /** Writes in a transaction that commits before another process gets the lease, or fails. */
   public static void sendInvoices(Leases leases, DataSource pool) throws Exception {
     leases.run("invoices", Duration.ofSeconds(30), lease -> {
-      try (Connection db = pool.getConnection(); Statement sql = db.createStatement()) {
+      try (Connection db = pool.getConnection();
+          Statement sql = db.createStatement()) {
         db.setAutoCommit(false);
         lease.fence(db);
         sql.execute("UPDATE invoice SET is_sent = true");
@@ -51,7 +52,8 @@ public final class Recipes {
   /** Takes two leases or none, and fences both. */
   public static void transfer(Leases leases, DataSource pool) throws Exception {
     try (Lease both = leases.acquire(List.of("account-17", "account-42"), Duration.ofSeconds(30));
-        Connection db = pool.getConnection(); Statement sql = db.createStatement()) {
+        Connection db = pool.getConnection();
+        Statement sql = db.createStatement()) {
       db.setAutoCommit(false);
       both.fence(db);
       sql.execute("UPDATE account SET balance = balance - 10 WHERE id = 17");

@@ -322,7 +322,7 @@ final class Acquisition {
   }
 
   private Response attempt(Kind kind) throws SQLException, InterruptedException {
-    Batches.Call call = new Batches.Call(kind, tenure, tenure.names.get(0), tenure.ttl(),
+    Batches.Call call = new Batches.Call(kind, tenure, tenure.names.getFirst(), tenure.ttl(),
         connectDeadline(), this::responseDeadline);
     try {
       Response response = tenure.components.batches.execute(call,
@@ -411,7 +411,7 @@ final class Acquisition {
     Duration wait = timeouts.waitTimeout == Timeouts.NEVER ? null : Duration.ofNanos(left);
     CompletableFuture<Response> response =
         Background.start(() -> sendWait(session, sent + left + Timeouts.WAIT_SLACK, wait));
-    response.whenComplete((value, error) -> position.wake());
+    response.whenComplete((_, _) -> position.wake());
     boolean hasResponse = false;
     boolean isPoolShort;
     boolean shouldBorrow;

@@ -30,7 +30,7 @@ final class Backoff {
       return now;
     }
     long delay = Math.min((now - since) / 4, (deadline - now) / 10);
-    return now + Math.max(Math.min(delay, Timeouts.MAX_BACKOFF), minDelay);
+    return now + Math.clamp(delay, minDelay, Timeouts.MAX_BACKOFF);
   }
 
   void reset() {

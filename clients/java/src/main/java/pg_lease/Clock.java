@@ -63,7 +63,7 @@ final class Clock {
     try {
       String seconds = Files.readString(Path.of("/proc/uptime")).split(" ")[0];
       return (long) (Double.parseDouble(seconds) * Timeouts.SECOND);
-    } catch (IOException error) { // Other systems have no such file.
+    } catch (IOException _) { // Other systems have no such file.
       return 0;
     }
   }

@@ -229,7 +229,7 @@ final class Connections {
   private boolean isSourceStalled(long delay) {
     long now = Clock.now();
     return isOutdated || now < sharingUntil
-        || !openings.isEmpty() && now - openings.get(0) >= delay;
+        || !openings.isEmpty() && now - openings.getFirst() >= delay;
   }
 
   private Session takeReserved() {

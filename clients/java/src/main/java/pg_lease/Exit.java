@@ -19,7 +19,7 @@ final class Exit {
 
   void add(CompletableFuture<?> task) {
     if (track(task, true)) {
-      task.whenComplete((value, error) -> track(task, false));
+      task.whenComplete((_, _) -> track(task, false));
     }
   }
 
@@ -37,7 +37,7 @@ final class Exit {
         hook = Background.thread(this::awaitAll);
         Runtime.getRuntime().addShutdownHook(hook);
       }
-    } catch (IllegalStateException expected) {
+    } catch (IllegalStateException _) {
       // The process is already exiting.
     }
     return isChanged;

@@ -27,7 +27,7 @@ final class Getters {
   static Object call(Object object, Method getter) {
     try {
       return getter == null ? null : getter.invoke(object);
-    } catch (ReflectiveOperationException failure) {
+    } catch (ReflectiveOperationException _) {
       return null;
     }
   }

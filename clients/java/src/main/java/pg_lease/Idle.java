@@ -51,12 +51,11 @@ final class Idle {
   boolean offer(Session session) {
     long now = Clock.now();
     // A new Leases object may exist for only one request, so its connections close sooner.
-    long idleTimeout =
-        Math.max(Math.min(now - created, Timeouts.IDLE_TIMEOUT), Timeouts.MIN_IDLE_TIMEOUT);
+    long idleTimeout = Math.clamp(now - created, Timeouts.MIN_IDLE_TIMEOUT, Timeouts.IDLE_TIMEOUT);
     session.closeAt = Math.min(session.lastUse + idleTimeout, session.retireAt);
     lastCloseAt = session.closeAt;
     synchronized (Idle.class) {
-      Deque<Session> sessions = SESSIONS.computeIfAbsent(key, absent -> new ArrayDeque<>());
+      Deque<Session> sessions = SESSIONS.computeIfAbsent(key, _ -> new ArrayDeque<>());
       scheduleSweep();
       return now < session.closeAt && sessions.size() < capacity && sessions.offerFirst(session);
     }

@@ -41,7 +41,7 @@ final class Internals {
         socket.setOption(ExtendedSocketOptions.TCP_KEEPINTERVAL, Timeouts.KEEPALIVE_DELAY_SECONDS);
         socket.setOption(ExtendedSocketOptions.TCP_KEEPCOUNT, KEEPALIVE_PROBES);
       }
-    } catch (IOException expected) {
+    } catch (IOException _) {
       // The connection is broken, as its next statement will show.
     } catch (RuntimeException | LinkageError error) {
       warnAboutKeepAlive(error);
@@ -68,7 +68,7 @@ final class Internals {
   static boolean showsTransaction(PGConnection driver) {
     try {
       return !"IDLE".equals(String.valueOf(readExecutor(driver, "transactionState")));
-    } catch (ReflectiveOperationException | RuntimeException error) {
+    } catch (ReflectiveOperationException | RuntimeException _) {
       return false;
     }
   }

@@ -92,7 +92,7 @@ public final class LeaseLock implements Lock {
   public void unlock() {
     Hold hold = hold();
     if (--hold.count == 0) {
-      HOLDS.compute(key(), (key, last) -> last.earlier);
+      HOLDS.compute(key(), (_, last) -> last.earlier);
       hold.lease.close();
     }
   }

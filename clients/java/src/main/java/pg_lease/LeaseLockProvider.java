@@ -78,7 +78,7 @@ public final class LeaseLockProvider implements LockProvider {
     try {
       return Optional.ofNullable(leases.tryUnchecked(task.getName(), options, Caller.TASK))
           .map(lease -> new Task(lease).handle);
-    } catch (InterruptedException error) {
+    } catch (InterruptedException _) {
       Thread.currentThread().interrupt();
       return Optional.empty();
     }

@@ -294,6 +294,7 @@ public final class Leases implements AutoCloseable {
 
   /** A function that opens a connection. Several threads may call it at the same time. */
   public interface Connector {
+    /** Opens a new connection. */
     Connection connect() throws SQLException;
   }
 
@@ -302,6 +303,7 @@ public final class Leases implements AutoCloseable {
    * then records a success and releases the lease.
    */
   public interface Work<E extends Exception> {
+    /** Does the job. */
     void run(Lease lease) throws E;
   }
 

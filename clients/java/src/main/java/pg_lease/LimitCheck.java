@@ -87,7 +87,7 @@ final class LimitCheck {
       if (pool != null) {
         policy.checkLimit(session, pool, Clock.now() + Timeouts.STATEMENT_TIMEOUT);
       }
-    } catch (SQLException expected) {
+    } catch (SQLException _) {
       // The previous result stands. The calls report an outage, and the next check follows soon.
     }
   }

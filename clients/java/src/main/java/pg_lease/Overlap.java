@@ -56,7 +56,7 @@ final class Overlap {
       opening = CompletableFuture.runAsync(
           () -> calls.runIfSlotIsFree(() -> open(user)), Background::run);
     }
-    return opening.whenComplete((value, error) -> isOpening.set(false));
+    return opening.whenComplete((_, _) -> isOpening.set(false));
   }
 
   private boolean mayOpen() {
@@ -74,7 +74,7 @@ final class Overlap {
         postpone();
         return null;
       });
-    } catch (SQLException | InterruptedException | RuntimeException | Error error) {
+    } catch (SQLException | InterruptedException | RuntimeException | Error _) {
       postpone();
       return null;
     }
@@ -94,7 +94,7 @@ final class Overlap {
       if (session != null) {
         session.disconnect();
       }
-    } catch (SQLException | RuntimeException expected) {
+    } catch (SQLException | RuntimeException _) {
       // The calls share the connections that are open, and report an outage themselves.
     }
     postpone();

@@ -19,9 +19,8 @@ final class Place {
       position = Math.max(reported, 1);
       movedAt = now;
     }
-    long wanted = position * Math.min(
-        Math.max((now - movedAt) / Timeouts.POLL_AGE_DIVISOR, Timeouts.MIN_POLL_INTERVAL),
-        Timeouts.POLL_INTERVAL);
+    long wanted = position * Math.clamp((now - movedAt) / Timeouts.POLL_AGE_DIVISOR,
+        Timeouts.MIN_POLL_INTERVAL, Timeouts.POLL_INTERVAL);
     // Each step is a multiple of the shorter ones, so waiters at different paces also coincide.
     long step = Timeouts.MAX_POLL_STEP;
     while (step > wanted && step > Timeouts.MIN_POLL_STEP) {

@@ -35,7 +35,7 @@ final class Policy {
   /** Creates the policy for a data source, which is null for a URL or a connect function. */
   Policy(DataSource source) {
     synchronized (HISTORIES) {
-      history = HISTORIES.computeIfAbsent(source, key -> new History());
+      history = HISTORIES.computeIfAbsent(source, _ -> new History());
     }
   }
 
@@ -129,7 +129,7 @@ final class Policy {
       if (history.hasConnected && history.limit == null && !history.hasFailedRecently()
           || previous.isDone() || Clock.now() >= until) {
         CompletableFuture<Session> connecting = Background.start(connect);
-        history.attempt = connecting.handle((session, error) -> null);
+        history.attempt = connecting.handle((_, _) -> null);
         history.attemptDeadline = Clock.now() + Timeouts.FALLBACK_TIMEOUT;
         return connecting;
       }

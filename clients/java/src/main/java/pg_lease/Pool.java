@@ -207,12 +207,12 @@ final class Pool extends Source {
     CompletableFuture<Session> borrowed =
         Background.start(() -> checkIfSuspect(Session.of(pool.borrow(until), true)));
     CompletableFuture<Void> decided = new CompletableFuture<>();
-    borrowed.whenComplete((session, error) -> decided.complete(null));
+    borrowed.whenComplete((_, _) -> decided.complete(null));
     if (connecting != null) {
       connecting.thenRun(() -> decided.complete(null));
     }
     Background.endsBy(decided, until);
-    Session session = borrowed.exceptionally(error -> null).getNow(null);
+    Session session = borrowed.exceptionally(_ -> null).getNow(null);
     if (session == null) {
       discard(borrowed);
     }

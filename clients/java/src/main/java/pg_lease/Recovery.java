@@ -48,7 +48,7 @@ record Recovery(long end) {
   }
 
   private String reason() {
-    long seconds = Math.max((end - Clock.now() + Timeouts.SECOND - 1) / Timeouts.SECOND, 1);
+    long seconds = Math.max(Math.ceilDiv(end - Clock.now(), Timeouts.SECOND), 1);
     return "the server grants no leases for another " + seconds
         + " s, because it is recovering from a failover or crash";
   }

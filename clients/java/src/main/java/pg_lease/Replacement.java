@@ -49,7 +49,7 @@ final class Replacement {
       // Before the renewal has finished, the session would not be reserved for the next one.
       renewal.thenRun(() -> connections.giveBack(session, null));
       abandon.run();
-    } catch (SQLException | RuntimeException error) {
+    } catch (SQLException | RuntimeException _) {
       connectAt(backoff.next(Clock.now() + Timeouts.RENEWAL_BACKOFF_WINDOW));
     }
   }

@@ -16,7 +16,7 @@ final class Roles {
   static Map<Tenure, String> explain(Session session, long until, List<Tenure> refused) {
     try {
       return query(session, until, refused, false);
-    } catch (SQLException error) {
+    } catch (SQLException _) {
       return Map.of(); // The losses are still reported, without a specific reason.
     }
   }
@@ -38,7 +38,7 @@ final class Roles {
       return Optional.ofNullable(Interruption.defer(() -> tenure.components.calls.use(Purpose.CALL,
           until, tenure.timeouts.renewalConnectTimeout(),
           session -> query(session, until, List.of(tenure), includesOwnRole).get(tenure))));
-    } catch (SQLException error) {
+    } catch (SQLException _) {
       return Optional.empty();
     }
   }
@@ -46,8 +46,8 @@ final class Roles {
   private static Map<Tenure, String> query(Session session, long until, List<Tenure> tenures,
       boolean includesOwnRole) throws SQLException {
     Object[] roles = (Object[]) session.execute(until, Sql.HOLDER_ROLES,
-        Statements.array(tenures, tenure -> tenure.names.get(0)),
-        Statements.array(tenures, tenure -> tenure.tokens.get(tenure.names.get(0))),
+        Statements.array(tenures, tenure -> tenure.names.getFirst()),
+        Statements.array(tenures, tenure -> tenure.tokens.get(tenure.names.getFirst())),
         includesOwnRole).value();
     Map<Tenure, String> reasons = new HashMap<>();
     for (int i = 0; i < roles.length; i++) {

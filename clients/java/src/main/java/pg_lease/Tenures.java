@@ -56,7 +56,7 @@ final class Tenures {
   void releaseAfter(CompletableFuture<?> step, Tenure tenure, boolean wasUsed) {
     forgetNames(tenure);
     Releases.PENDING.add(tenure.ended);
-    step.whenCompleteAsync((value, error) -> release(tenure, wasUsed), Background::run);
+    step.whenCompleteAsync((_, _) -> release(tenure, wasUsed), Background::run);
   }
 
   /** Releases a grant that arrived after its caller had left, once the tenure has ended. */
@@ -69,7 +69,7 @@ final class Tenures {
     Releases.PENDING.add(tenure.ended);
     Releases releases = tenure.components.releases;
     CompletableFuture.runAsync(() -> releases.giveUpPlace(tenure), Background::run)
-        .whenComplete((value, error) -> end(tenure));
+        .whenComplete((_, _) -> end(tenure));
   }
 
   /** Ends a tenure that needs no release. */

@@ -44,7 +44,7 @@ final class Waits {
   }
 
   synchronized Position join(List<String> names) {
-    Set<Position> queue = queues.computeIfAbsent(names, key -> new LinkedHashSet<>());
+    Set<Position> queue = queues.computeIfAbsent(names, _ -> new LinkedHashSet<>());
     Position position = new Position(names);
     position.isFirst = queue.isEmpty();
     queue.add(position);

@@ -77,7 +77,7 @@ final class BorrowingTest extends Fixture {
     Leases shared = closing(isDbcp ? new Leases(() -> source.getConnection()) : new Leases(source));
     CyclicBarrier holders = new CyclicBarrier(4);
     inThreads(12, thread -> assertTrue(shared.run("order " + thread % 4, OPTIONS.waitFor(TTL),
-        lease -> {
+        _ -> {
           holders.await();
           Thread.sleep(200); // for the waits to take their connections
           new JdbcTemplate(source).execute("SELECT 1");

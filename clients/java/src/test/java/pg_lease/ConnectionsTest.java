@@ -45,7 +45,7 @@ final class ConnectionsTest extends Fixture {
     PGSimpleDataSource source = new PGSimpleDataSource();
     source.setUrl(URL);
     Leases others = closing(new Leases(source));
-    assertTrue(others.run("source", TTL, lease -> assertEquals("held", state("source"))));
+    assertTrue(others.run("source", TTL, _ -> assertEquals("held", state("source"))));
   }
 
   @Test
@@ -60,13 +60,13 @@ final class ConnectionsTest extends Fixture {
           throw new SQLException("the data source is closed");
         }
         opened.add(super.getConnection());
-        return opened.get(0);
+        return opened.getFirst();
       }
     };
     source.setUrl(URL);
     Leases others = closing(new Leases(source));
     others.acquire("closed", TTL).close();
-    opened.get(0).close();
+    opened.getFirst().close();
     assertThrows(SQLException.class, () -> others.tryAcquire("closed", TTL));
     assertEquals(1, refusals.get());
   }
@@ -111,7 +111,7 @@ final class ConnectionsTest extends Fixture {
       return db;
     }));
     Leases.Options once = OPTIONS.once("key");
-    assertTrue(others.run("checked", once, lease -> assertEquals("held", state("checked"))));
+    assertTrue(others.run("checked", once, _ -> assertEquals("held", state("checked"))));
     assertFalse(leases.run("checked", once, NEVER));
   }
 

@@ -29,7 +29,7 @@ final class DelayedTaskTest extends FailoverFixture {
   void oneOfThreeMachinesRunsShortTask() throws Exception {
     failOver(4);
     AtomicInteger runs = new AtomicInteger();
-    inThreads(3, node -> runs.addAndGet(runs(machine(), "short", 0) ? 1 : 0));
+    inThreads(3, _ -> runs.addAndGet(runs(machine(), "short", 0) ? 1 : 0));
     assertEquals(1, runs.get());
     assertEquals(3, logged("lease \"short\" is delayed: " + PERIOD));
     assertEquals(2, logged("the delayed task of lease \"short\" is skipped"));

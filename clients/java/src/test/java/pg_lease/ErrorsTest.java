@@ -24,7 +24,7 @@ final class ErrorsTest extends Fixture {
   @Test
   void unprintableErrorOfJobIsRecordedAndRethrown() throws Exception {
     Unprintable error = new Unprintable();
-    Leases.Work<Unprintable> job = lease -> {
+    Leases.Work<Unprintable> job = _ -> {
       throw error;
     };
     Throwable thrown =

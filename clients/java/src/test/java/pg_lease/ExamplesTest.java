@@ -59,18 +59,18 @@ final class ExamplesTest extends Fixture {
   @Test
   void reactiveRequestsOfOneThreadExcludeEachOther() throws Exception {
     AtomicInteger inside = new AtomicInteger();
-    Mono<Integer> request = ReactiveRecipes.lockOrder(leases, 17, lease -> {
+    Mono<Integer> request = ReactiveRecipes.lockOrder(leases, 17, _ -> {
       inside.incrementAndGet();
-      return Mono.delay(Duration.ofMillis(50)).map(tick -> inside.getAndDecrement());
+      return Mono.delay(Duration.ofMillis(50)).map(_ -> inside.getAndDecrement());
     });
     assertEquals(List.of(1, 1, 1, 1, 1),
-        Flux.range(0, 5).flatMap(number -> request).collectList().block());
+        Flux.range(0, 5).flatMap(_ -> request).collectList().block());
     awaitState("free", "order-17");
   }
 
   @Test
   void cancelledReactiveRequestReleasesItsLease() throws Exception {
-    Disposable request = ReactiveRecipes.lockOrder(leases, 18, lease -> Mono.never()).subscribe();
+    Disposable request = ReactiveRecipes.lockOrder(leases, 18, _ -> Mono.never()).subscribe();
     awaitState("held", "order-18");
     request.dispose();
     awaitState("free", "order-18");

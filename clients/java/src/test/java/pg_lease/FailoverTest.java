@@ -40,7 +40,7 @@ final class FailoverTest extends FailoverFixture {
     assertEquals(0, logged(""));
     assertFalse(machine.lock("a", TTL).tryLock());
     assertNull(machine.tryAcquire(List.of("a", "b"), TTL));
-    inThreads(8, thread -> assertNull(machine().tryAcquire("b", TTL)));
+    inThreads(8, _ -> assertNull(machine().tryAcquire("b", TTL)));
     assertEquals(1, logged("lease \"a\" was not acquired: " + PERIOD));
     assertEquals(1, logged(""));
     assertInPeriod();

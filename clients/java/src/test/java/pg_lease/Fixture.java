@@ -43,7 +43,7 @@ abstract class Fixture {
   static final Leases.Options OPTIONS = new Leases.Options(TTL);
   static final String URL = url("jobs", System.getenv("PGUSER"));
   static final String CLASS_PATH = System.getProperty("java.class.path");
-  static final Leases.Work<RuntimeException> NEVER = lease -> {
+  static final Leases.Work<RuntimeException> NEVER = _ -> {
     throw new AssertionError("the work has run");
   };
   static final Logger LOG = Logger.getLogger("pg_lease");

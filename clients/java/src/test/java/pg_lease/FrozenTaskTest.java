@@ -45,7 +45,7 @@ class FrozenTaskTest extends FailoverFixture {
 
   private static <T> T wrap(Class<T> type, T target, InvocationHandler handler) {
     return type.cast(Proxy.newProxyInstance(type.getClassLoader(), new Class<?>[] {type},
-        (proxy, call, arguments) -> {
+        (_, call, arguments) -> {
           try {
             return handler.invoke(target, call, arguments);
           } catch (InvocationTargetException error) {

@@ -49,7 +49,7 @@ final class HandOverTest extends Fixture {
   void errorThatCanFollowTheCommitIsLoss() throws Exception {
     try (Connection db = connect()) {
       Connection cancelled = (Connection) Proxy.newProxyInstance(getClass().getClassLoader(),
-          new Class<?>[] {Connection.class}, (proxy, method, values) -> {
+          new Class<?>[] {Connection.class}, (_, method, values) -> {
             if (method.getName().equals("isClosed")) { // the first call after the statement
               throw new SQLException("canceling statement due to user request", "57014");
             }

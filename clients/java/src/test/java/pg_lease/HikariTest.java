@@ -59,7 +59,7 @@ final class HikariTest extends Fixture {
     pool.setConnectionInitSql("SET role = app; SET application_name = 'initialized'");
     final Leases others = closing(new Leases(pool));
     pool.getHikariConfigMXBean().setPassword("right");
-    assertTrue(others.run("settings", TTL, lease -> assertEquals("secret", sql(
+    assertTrue(others.run("settings", TTL, _ -> assertEquals("secret", sql(
         "SELECT usename FROM pg_stat_activity WHERE application_name = 'initialized'"))));
     sql("REVOKE app FROM secret");
   }
@@ -81,7 +81,7 @@ final class HikariTest extends Fixture {
       pool.addDataSourceProperty("url", url);
     }
     closing(pool.getConnection());
-    assertTrue(closing(new Leases(pool)).run("way", TTL, lease -> assertEquals(2L, sessions(way))));
+    assertTrue(closing(new Leases(pool)).run("way", TTL, _ -> assertEquals(2L, sessions(way))));
   }
 
   @Test
@@ -206,7 +206,7 @@ final class HikariTest extends Fixture {
       pool.setMaximumPoolSize(1);
       pool.addDataSourceProperty("ApplicationName", 42);
       pool.getConnection();
-      new Leases(pool).run("number", TTL, lease -> System.out.println(sessions("42")));
+      new Leases(pool).run("number", TTL, _ -> System.out.println(sessions("42")));
     }
   }
 

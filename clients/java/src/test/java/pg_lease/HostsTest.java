@@ -135,7 +135,8 @@ final class HostsTest extends Fixture {
   /** Starts a Pgpool that sends every query to the standby if it can, and returns its address. */
   private String startPgpool(Path dir, Server standby) throws Exception {
     int port = freePort();
-    Path settings = Files.writeString(Files.createDirectory(dir).resolve("pgpool.conf"), """
+    Path settings = Files.writeString(Files.createDirectory(dir).resolve("pgpool.conf"),
+        """
         backend_clustering_mode = 'streaming_replication'
         listen_addresses = '127.0.0.1'
         port = %d
@@ -186,7 +187,8 @@ final class HostsTest extends Fixture {
   }
 
   @ParameterizedTest
-  @CsvSource(delimiter = '|', textBlock = """
+  @CsvSource(delimiter = '|', textBlock =
+      """
       jdbc:postgresql:jobs?connectTimeout=20                       | 20
       jdbc:postgresql://[::1]:5433/jobs?user=app&connectTimeout=20 | 20
       jdbc:otel:postgresql://db/jobs?connectTimeout=20             | 20

@@ -58,7 +58,7 @@ final class LeasesTest extends Fixture {
 
   @Test
   void ttlOrKeepAboveTenYearsIsRefusedBeforeTheJob() throws Exception {
-    assertTrue(leases.run("years", Duration.ofDays(3653), lease -> assertEquals(true,
+    assertTrue(leases.run("years", Duration.ofDays(3653), _ -> assertEquals(true,
         sql("SELECT expiry > now() + interval '3652 days' FROM leases WHERE name = 'years'"))));
     for (Duration time : List.of(Duration.ofDays(3654), Duration.ofDays(365_000))) {
       assertEquals("22023", sqlState(() -> leases.run("years", time, NEVER)));
@@ -131,7 +131,7 @@ final class LeasesTest extends Fixture {
       assertEquals("free", state("several 2"));
     }
     assertThrows(IllegalArgumentException.class, () -> leases.tryAcquire(List.of(), TTL));
-    assertTrue(leases.run("it's \\ {\"odd\"}, @.", TTL, lease -> { }));
+    assertTrue(leases.run("it's \\ {\"odd\"}, @.", TTL, _ -> { }));
   }
 
   @Test
@@ -192,7 +192,7 @@ final class LeasesTest extends Fixture {
 
   @Test
   void threadThatWaitsForItselfGetsMessage() throws Exception {
-    leases.run("self", TTL, lease -> assertThrows(NotAcquired.class,
+    leases.run("self", TTL, _ -> assertThrows(NotAcquired.class,
         () -> leases.acquire("self", TTL, Duration.ofMillis(10))));
     assertTrue(hasLogged("the holder of lease \"self\" is waiting for its own lease"));
   }
@@ -224,7 +224,7 @@ final class LeasesTest extends Fixture {
         int name = (thread + i) % 3;
         boolean isPatient = i == 5;
         Leases.Options options = OPTIONS.waitFor(isPatient ? TTL : Duration.ofMillis(5L * i));
-        assertTrue(others.run("crowd " + name, options, lease -> {
+        assertTrue(others.run("crowd " + name, options, _ -> {
           assertEquals(1, inside.incrementAndGet(name));
           Thread.sleep(2);
           inside.decrementAndGet(name);

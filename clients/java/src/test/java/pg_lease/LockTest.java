@@ -28,7 +28,7 @@ final class LockTest extends Fixture {
   void lockIsReentrantByThreadAndName() throws Exception {
     lock.lock();
     assertTrue(leases.lock("lock", TTL).tryLock());
-    inThreads(1, thread -> {
+    inThreads(1, _ -> {
       assertFalse(lock.tryLock());
       assertFalse(lock.tryLock(-1, TimeUnit.DAYS));
       assertFalse(lock.tryLock(10, TimeUnit.MILLISECONDS));

@@ -25,19 +25,19 @@ final class LossTest extends Fixture {
   @Test
   void threadOfLostLeaseIsInterruptedButNotAfterwards() throws Exception {
     Duration ttl = Duration.ofSeconds(3);
-    Throwable lost = assertThrows(Lost.class, () -> leases.run("interrupted", ttl, lease -> {
+    Throwable lost = assertThrows(Lost.class, () -> leases.run("interrupted", ttl, _ -> {
       sql("SELECT lease_break('interrupted')");
       Thread.sleep(20_000);
     }));
     assertEquals(InterruptedException.class, lost.getCause().getClass());
-    assertThrows(Lost.class, () -> leases.run("interrupted", ttl, lease -> {
+    assertThrows(Lost.class, () -> leases.run("interrupted", ttl, _ -> {
       sql("SELECT lease_break('interrupted')");
       while (!Thread.currentThread().isInterrupted()) {
         Thread.onSpinWait();
       }
     }));
     assertFalse(Thread.interrupted());
-    assertThrows(Lost.class, () -> leases.run("interrupted", ttl, lease -> {
+    assertThrows(Lost.class, () -> leases.run("interrupted", ttl, _ -> {
       sql("SELECT lease_break('interrupted')");
       try {
         Thread.sleep(20_000);
@@ -50,8 +50,8 @@ final class LossTest extends Fixture {
   @ParameterizedTest
   @ValueSource(strings = {"inner outer", "outer inner", "inner"})
   void outerJobStaysInterruptedIfItsOwnLeaseIsLost(String losses) {
-    assertThrows(Lost.class, () -> leases.run("outer", TTL, outer -> {
-      Lost lost = assertThrows(Lost.class, () -> leases.run("inner", TTL, inner -> {
+    assertThrows(Lost.class, () -> leases.run("outer", TTL, _ -> {
+      Lost lost = assertThrows(Lost.class, () -> leases.run("inner", TTL, _ -> {
         for (String name : losses.split(" ")) {
           LeaseTesting.lose(leases, name);
         }
@@ -132,7 +132,7 @@ final class LossTest extends Fixture {
   @Test
   void refusedFenceOfAnotherLeaseIsNoLoss() {
     SQLException error = assertThrows(SQLException.class,
-        () -> leases.run("own", TTL, lease -> sql("SELECT lease_fence('other', 1)")));
+        () -> leases.run("own", TTL, _ -> sql("SELECT lease_fence('other', 1)")));
     assertEquals("LEASE", error.getSQLState());
     assertEquals(Optional.empty(), Lost.behind(error));
   }

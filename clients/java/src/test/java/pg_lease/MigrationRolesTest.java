@@ -59,7 +59,8 @@ class MigrationRolesTest extends Fixture {
   }
 
   private SQLWarning begin(String role, String text) throws Exception {
-    try (Connection db = connect(); Statement script = db.createStatement()) {
+    try (Connection db = connect();
+        Statement script = db.createStatement()) {
       script.execute("SET ROLE " + role + ";" + text.replace("= public,", "= billing, public,"));
       return script.getWarnings();
     }

@@ -30,7 +30,7 @@ final class RunsTest extends Fixture {
 
   @Test
   void failureIsRecordedAndRetriedUntilSuccess() throws Exception {
-    assertThrows(IOException.class, () -> leases.run("job", TWICE, lease -> {
+    assertThrows(IOException.class, () -> leases.run("job", TWICE, _ -> {
       throw new IOException("disk\0full");
     }));
     assertTrue(leases.run("job", TWICE,
@@ -73,8 +73,8 @@ final class RunsTest extends Fixture {
   @Test
   void workThatEndsAfterLossIsNoSuccess() throws Exception {
     assertThrows(Lost.class,
-        () -> leases.run("job", TWICE, it -> sql("SELECT lease_break('job')")));
-    assertThrows(Lost.class, () -> leases.run("job", TWICE, lease -> leases.close()));
+        () -> leases.run("job", TWICE, _ -> sql("SELECT lease_break('job')")));
+    assertThrows(Lost.class, () -> leases.run("job", TWICE, _ -> leases.close()));
     assertTrue(runs().toString().startsWith("lost, failed"));
     assertFalse(named("next").run("job", TWICE, NEVER));
   }

@@ -176,7 +176,7 @@ final class ShedLockTest extends Fixture {
     SimpleLock lock = limited.lock(task("longer", 30, 0)).orElseThrow()
         .extend(Duration.ofHours(1), Duration.ZERO).orElseThrow();
     assertEquals(true, sql("SELECT remaining > '59 min' FROM leases WHERE name = 'longer'"));
-    inThreads(1, thread -> lock.unlock());
+    inThreads(1, _ -> lock.unlock());
     assertThrows(IllegalStateException.class, LeaseLockProvider::lease);
     awaitState("free", "longer");
   }

@@ -102,7 +102,7 @@ final class SpringBootTest extends Fixture {
   @Import(LeaseBeans.class)
   static class Leader {
     public static void main(String[] arguments) throws Exception {
-      Recipes.lead(SpringApplication.run(Leader.class, arguments).getBean(Leases.class), lease -> {
+      Recipes.lead(SpringApplication.run(Leader.class, arguments).getBean(Leases.class), _ -> {
         System.out.println("leading");
         Thread.sleep(1000); // a step that is under way at the signal
       });
@@ -118,7 +118,7 @@ final class SpringBootTest extends Fixture {
     public void run() throws InterruptedException {
       Lease lease = LeaseLockProvider.lease();
       while (true) {
-        transactions.execute(status -> jdbc.execute((Connection db) -> {
+        transactions.execute(_ -> jdbc.execute((Connection db) -> {
           lease.fence(db);
           return jdbc.update("INSERT INTO step (pid, token) VALUES (?, ?)",
               ProcessHandle.current().pid(), lease.token());

@@ -92,7 +92,7 @@ class StandbyTest extends Fixture {
     Leases wrapped = closing(new Leases(wrapper));
     sql("SELECT lease_try('orphan', 'crashed', '1 min')");
     assertTrue(wrapped.run("finished", OPTIONS.once("key").keep(Duration.ofHours(1)),
-        lease -> setStandby("missing")));
+        _ -> setStandby("missing")));
     assertEquals("succeeded", sql("SELECT state FROM lease_runs WHERE name = 'finished'"));
     assertEquals(List.of("orphan"), wrapped.releaseAll("crashed"));
     assertTrue(wrapper.warnings.get() > 0);
@@ -120,14 +120,14 @@ class StandbyTest extends Fixture {
     @Override
     public Connection connect() throws SQLException {
       Connection db = plain.connect();
-      return proxy(Connection.class, (proxy, method, values) -> {
+      return proxy(Connection.class, (_, method, values) -> {
         Object result = forward(db, method, values);
         return result instanceof PreparedStatement statement ? wrap(statement) : result;
       });
     }
 
     private PreparedStatement wrap(PreparedStatement statement) {
-      return proxy(PreparedStatement.class, (proxy, method, values) -> {
+      return proxy(PreparedStatement.class, (_, method, values) -> {
         if (!method.getName().equals("execute")) {
           return forward(statement, method, values);
         }

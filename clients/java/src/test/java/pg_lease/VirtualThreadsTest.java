@@ -16,22 +16,13 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
-import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.condition.EnabledForJreRange;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** Virtual threads, whose sockets an interrupt closes. */
-@EnabledForJreRange(minVersion = 21, disabledReason = "Java 21 or later is not installed")
 final class VirtualThreadsTest extends Fixture {
-  private ExecutorService threads;
-
-  @BeforeEach
-  void start() throws Exception {
-    threads = (ExecutorService)
-        Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
-  }
+  private final ExecutorService threads = Executors.newVirtualThreadPerTaskExecutor();
 
   @Test
   void thousandThreadsHoldLeasesOnSixConnections() throws Exception {
@@ -48,7 +39,7 @@ final class VirtualThreadsTest extends Fixture {
   @Test
   void socketThatTheLossHasClosedShowsTheLoss() throws Exception {
     Future<SQLException> error = threads.submit(() -> assertThrows(SQLException.class,
-        () -> leases.run("socket", TTL, lease -> sql("SELECT pg_sleep(19)"))));
+        () -> leases.run("socket", TTL, _ -> sql("SELECT pg_sleep(19)"))));
     await("SELECT true FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(19)'");
     LeaseTesting.lose(leases, "socket");
     assertTrue(Lost.behind(error.get()).isPresent());
@@ -131,7 +122,7 @@ final class VirtualThreadsTest extends Fixture {
   @Test
   void interruptedThreadReleasesAndStaysInterrupted() throws Exception {
     assertTrue(threads.submit(() -> leases.run("flag", TTL,
-        lease -> Thread.currentThread().interrupt()) && Thread.interrupted()).get());
+        _ -> Thread.currentThread().interrupt()) && Thread.interrupted()).get());
     assertEquals("free", state("flag"));
   }
 }
