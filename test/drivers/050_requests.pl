@@ -146,7 +146,7 @@ if ($here{node})
 }
 if ($here{psycopg3})
 {
-	$commands{Python} = [ 'env', "PYTHONPATH=$top/clients/python", $Lease::Clients::python, "$top/clients/python/examples/service.py" ];
+	$commands{Python} = [ $Lease::Clients::python, "$top/clients/python/examples/service.py" ];
 	my @addresses = map { serve(@{ $commands{Python} }) } 1, 2;
 	takes_orders('Python', @addresses);
 	transfers_and_events($addresses[0]);

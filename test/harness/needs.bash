@@ -89,16 +89,12 @@ missing_languages() {
 }
 
 missing_drivers() {
-    local module
     programs prometheus promtool:prometheus prometheus-postgres-exporter javac:default-jdk-headless npm
-    for module in psycopg2 psycopg psycopg_pool; do
-        /usr/bin/python3 -c "import $module" 2>/dev/null || echo "python3-${module/_/-}"
-    done
     ruby -ractive_record -rpg -e '' 2>/dev/null || printf '%s\n' ruby-activerecord ruby-pg
     php -r 'new ReflectionExtension("pdo_pgsql");' >/dev/null 2>&1 || printf '%s\n' php-cli php-pgsql
     [ -e /usr/share/java/postgresql.jar ] || echo libpostgresql-jdbc-java
     [ -e /usr/include/pqxx/pqxx ] || echo libpqxx-dev
-    LANGS=go missing_languages probe
+    LANGS='go python' missing_languages probe
 }
 
 missing_repack() { [ -x "$("$PG_CONFIG" --bindir)/pg_repack" ] || echo "postgresql-$major-repack"; }

@@ -15,7 +15,7 @@ cd "$work/clone"
 git init -q
 git add .
 git -c user.name=test -c user.email=test@localhost commit -qm test
-/usr/bin/python3 -m venv "$work/venv"
+python3 -m venv "$work/venv"
 PATH=$work/venv/bin:$PATH
 
 runs_example() {

@@ -17,7 +17,7 @@ our @EXPORT = qw(build clients password_rules prepare run_all);
 
 my $dir = "$FindBin::Bin";
 my $built;
-our $python = '/usr/bin/python3';    # Debian's, whose modules they are
+our $python = "$dir/../../build/clients/python/bin/python";    # built by test/clients/python
 our $jdbc = '/usr/share/java/postgresql.jar';
 my $go = "$dir/../../build/clients/go";    # built by test/clients/go
 
@@ -39,7 +39,7 @@ my %clients = (
 		run => sub { ('java', '-XX:TieredStopAtLevel=1', '-XX:-UsePerfData', '-cp', "$built:$jdbc", 'Jdbc', $_[0]) } },
 	pqxx => {
 		has => sub { -e '/usr/include/pqxx/pqxx' },
-		build => sub { ('g++', '-std=c++17', '-O0', '-o', "$built/pqxx", "$dir/pqxx.cpp", '-lpqxx', '-lpq') },
+		build => sub { ('g++', '-std=c++23', '-O0', '-o', "$built/pqxx", "$dir/pqxx.cpp", '-lpqxx', '-lpq') },
 		run => sub { ("$built/pqxx", $_[0]) } },
 	pgx => { has => sub { -x "$go/pgx" }, run => sub { ("$go/pgx", $_[0]) } },
 	pq => { has => sub { -x "$go/pq" }, run => sub { ("$go/pq", $_[0]) } });
