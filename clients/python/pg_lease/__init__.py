@@ -32,8 +32,6 @@ Processes and threads:
       hostaddr to avoid that.
     - With gevent, psycopg2 needs psycogreen. Without it, waiters poll, and an unresponsive server
       blocks the whole process. Do not fork while holding or awaiting a lease.
-    - Python 3.14 can leak a lock when a signal handler raises, which makes later calls hang:
-      https://github.com/python/cpython/issues/148874
     - The deadlock warning appears only if the same thread or task holds one lease and waits for
       another. That includes asyncio.wait_for, but not gather.
 """

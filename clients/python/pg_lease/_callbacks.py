@@ -9,12 +9,9 @@ from collections.abc import Callable
 from concurrent.futures import CancelledError, Future
 from contextlib import suppress
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
-from typing import Any, TypeVar
+from typing import Any
 
 from ._tenure import Names, checked_names
-
-F = TypeVar("F")
-W = TypeVar("W")
 
 _PARENTHESES = 'exclusive needs parentheses and a name, as in @leases.exclusive("report")'
 # These methods mark a task of Celery, Huey, Dramatiq, Taskiq, Procrastinate and Django.
@@ -76,7 +73,7 @@ def naming(name: Names | Callable[..., Names]) -> Callable[..., Names]:
     return lambda *args, **kwargs: names
 
 
-def decorator(name: object, wrap: Callable[[F], W]) -> Callable[[F], W]:
+def decorator[F, W](name: object, wrap: Callable[[F], W]) -> Callable[[F], W]:
     """Returns a decorator that checks its argument before it calls `wrap`.
 
     Without parentheses, the application's function becomes `name`, and this decorator takes its

@@ -44,7 +44,7 @@ class Call(Step):
 
     def __init__(
         self,
-        send: "Callable[[Call, bool], object]",
+        send: Callable[[Call, bool], object],
         job: SessionJob,
         timing: Timing,
         queue_timeout: float = math.inf,

@@ -32,7 +32,7 @@ from ._tenure import IN_USE, Names, Tenure, checked_names
 from ._timeouts import Timing
 from ._waits import Waits
 
-_all: set["weakref.ref[Components]"] = set()
+_all: set[weakref.ref[Components]] = set()
 # These threads were holding or awaiting a lease when the exit began.
 _exiting_threads: set[int] = set()
 
@@ -48,7 +48,7 @@ def _run_all(jobs: list[Job]) -> None:
         job()
 
 
-def _local_components() -> "list[Components]":
+def _local_components() -> list[Components]:
     return [each for ref in _all.copy() if (each := ref()) and each.process.pid == os.getpid()]
 
 

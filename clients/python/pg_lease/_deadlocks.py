@@ -3,8 +3,6 @@
 Invariant: this only warns, because another thread may yet release the lease that the waiter holds.
 """
 
-from collections.abc import Iterator
-
 from . import _timeouts as timeouts
 from ._clock import clock
 from ._process import Process
@@ -79,22 +77,7 @@ def _by_caller() -> dict[object, Tenure]:
     A fence counts only for a long wait, because the server has confirmed it by then.
     """
     return {
-        caller: held
+        held.caller: held
         for held, _ in _held.copy().values()
         if _holds(held) or (held.is_local and held.may_have_open_fence())
-        for caller in _with_delegates(held.caller)
     }
-
-
-def _with_delegates(caller: object) -> Iterator[object]:
-    """Yields the caller, and any task that `asyncio.wait_for` has created for it.
-
-    Python 3.11 creates such a task. A context variable would also find it, but would include the
-    unrelated tasks of a server that a holder has started.
-    """
-    yield caller
-    step = caller.get_coro() if hasattr(caller, "get_coro") else None
-    while step and (frame := getattr(step, "cr_frame", None)):
-        if (frame.f_globals.get("__name__"), frame.f_code.co_name) == ("asyncio.tasks", "wait_for"):
-            yield from _with_delegates(frame.f_locals.get("fut"))
-        step = step.cr_await

@@ -6,11 +6,8 @@ previous step, which is a thread of the library or that of the generator's own c
 
 from collections.abc import Generator
 from functools import partial
-from typing import TypeVar
 
 from ._clock import Clock, Latch
-
-T = TypeVar("T")
 
 
 class Step(Latch):
@@ -25,7 +22,7 @@ class Step(Latch):
         """Ends the step early, from any thread."""
 
 
-Steps = Generator[Step, None, T]
+type Steps[T] = Generator[Step, None, T]
 
 
 def run_steps(steps: Steps[None], may_block: bool = False) -> None:

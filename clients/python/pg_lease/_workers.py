@@ -59,7 +59,7 @@ class Workers:
         self._count(1)
         return True
 
-    def _sleep(self, wakeup: "queue.SimpleQueue[None]") -> bool:
+    def _sleep(self, wakeup: queue.SimpleQueue[None]) -> bool:
         """Returns false if this thread is no longer needed."""
         self._sleepers.append(wakeup)
         try:

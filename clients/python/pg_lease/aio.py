@@ -25,7 +25,7 @@ from ._db.statements import numbered
 from ._errors import Error, Lost, NotAcquired
 from ._events import Event
 from ._lease import ONE_BLOCK, BaseLease
-from ._leases import BaseLeases, P, R, RunOptions, checked, not_acquired
+from ._leases import BaseLeases, RunOptions, checked, not_acquired
 from ._runs import Run
 from ._tenure import Names, Tenure
 from ._timeouts import Seconds, Timing
@@ -116,11 +116,11 @@ class Lease(BaseLease):
     """
 
     _current = ContextVar("pg_lease.aio.Lease")
-    _task: "asyncio.Task[Any] | None" = None  # A loss cancels this task.
+    _task: asyncio.Task[Any] | None = None  # A loss cancels this task.
     _cancels = 0  # This many cancellations were pending when the block began.
-    _cancelled: "asyncio.Task[Any] | None" = None  # A loss has cancelled this task.
+    _cancelled: asyncio.Task[Any] | None = None  # A loss has cancelled this task.
 
-    async def __aenter__(self) -> "Lease":
+    async def __aenter__(self) -> Lease:
         task = asyncio.current_task()
         self._enter(task)
         assert task
@@ -266,17 +266,13 @@ class Acquiring(Coroutine[Any, Any, Lease]):
         await self._lease.__aexit__(*outcome)
 
 
-def _enterable(function: Callable[P, Coroutine[Any, Any, Lease]]) -> Callable[P, Acquiring]:
+def _enterable[**P](function: Callable[P, Coroutine[Any, Any, Lease]]) -> Callable[P, Acquiring]:
     @functools.wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> Acquiring:
         return Acquiring(function(*args, **kwargs))
 
     # Mocks and async_to_sync still have to see a coroutine function.
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(call)
-    else:
-        vars(call)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
-    return call
+    return inspect.markcoroutinefunction(call)
 
 
 class Leases(BaseLeases):
@@ -318,7 +314,7 @@ class Leases(BaseLeases):
                 Lease._current.reset(outer)
         return True
 
-    def exclusive(
+    def exclusive[**P, R](
         self,
         name: Names | Callable[..., Names],
         ttl: Seconds = 30,

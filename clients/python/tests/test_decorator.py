@@ -5,7 +5,7 @@ import functools
 from unittest import mock
 
 import click
-import django_tasks
+import django.tasks
 import dramatiq
 import joblib
 import procrastinate
@@ -97,7 +97,7 @@ def test_tasks_of_other_queues_are_refused_too(leases):
         dramatiq.actor(job, broker=StubBroker()),
         procrastinate.Blueprint().task(job),
         taskiq.InMemoryBroker().task(job),
-        django_tasks.task(name_of_lease),
+        django.tasks.task(name_of_lease),
     )
     for task in tasks:
         pytest.raises(TypeError, leases.exclusive("k"), task).match(BELOW)

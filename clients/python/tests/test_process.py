@@ -89,7 +89,7 @@ def test_signal_handler_that_raises_anywhere_in_run_leaves_no_lease(kind, is_run
     """Python runs a handler when a function begins, and after a function of C."""
 
     def interrupt(frame, event, function):
-        # No handler runs between a lock's __enter__ and its block, except by a bug in Python 3.14.
+        # No handler runs between a lock's __enter__ and its block.
         if event == "c_return" and function.__name__ == "__enter__":
             return
         if event in ("call", "c_return") and next(points) == point:

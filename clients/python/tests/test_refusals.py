@@ -54,7 +54,7 @@ def test_wait_continues_while_the_server_is_down(driver, hidden_libpq, backgroun
     pytest.raises(Error, waiter.result).match("closed")
 
 
-# On Python 3.13, unlike 3.11, psycopg2 raises UnicodeDecodeError for text in a Windows code page.
+# psycopg2 raises UnicodeDecodeError for text in a Windows code page.
 @pytest.mark.parametrize(
     "message",
     ["the database system is starting up", "le système de bases de données se lance"],

@@ -317,7 +317,7 @@ def test_async_acquire_is_still_a_coroutine_and_excludes_a_decorated_function():
         await lease.release()
         assert await names() == ["a", "b"]
 
-    assert (inspect if sys.version_info >= (3, 12) else asyncio).iscoroutinefunction(leases.acquire)
+    assert inspect.iscoroutinefunction(leases.acquire)
     asyncio.run(main())
 
 

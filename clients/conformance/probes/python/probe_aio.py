@@ -45,7 +45,7 @@ async def block(lease: Lease, steps: Input) -> None:
 async def slow(lease: Lease, steps: Input) -> None:
     try:
         await work(lease, steps)
-    except (Lost, asyncio.CancelledError):
+    except Lost, asyncio.CancelledError:
         while await goes_on(steps):
             tell("late")
         raise

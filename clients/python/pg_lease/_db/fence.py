@@ -62,7 +62,7 @@ def request_for(
     factory: object, statement: str, schema: str, arguments: Arguments
 ) -> tuple[str, object]:
     """Returns the arguments of `execute()`, with the placeholders that a cursor class expects."""
-    raw = sys.modules.get("psycopg.raw_cursor")  # psycopg has it since version 3.2.
+    raw = sys.modules.get("psycopg.raw_cursor")  # The application may use psycopg2 instead.
     if (
         raw
         and isinstance(factory, type)

@@ -21,8 +21,8 @@ from .._errors import Error
 from .settings import choice_of_host, parse, with_service
 from .sources import Django, Dsn, Function, Handle, Identity, Source
 
-_pools: "weakref.WeakSet[_Pool]" = weakref.WeakSet()
-_borrowed_engines: "weakref.WeakSet[Any]" = weakref.WeakSet()
+_pools: weakref.WeakSet[_Pool] = weakref.WeakSet()
+_borrowed_engines: weakref.WeakSet[Any] = weakref.WeakSet()
 
 
 def _stop_borrowing() -> None:
