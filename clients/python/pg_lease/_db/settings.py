@@ -51,13 +51,14 @@ def _settings_of_url(given: Any) -> dict[str, Any]:
     try:
         from sqlalchemy.dialects.postgresql.psycopg2 import PGDialect_psycopg2
         from sqlalchemy.engine import make_url
+        from sqlalchemy.exc import ArgumentError
     except ImportError as error:
         how = "install SQLAlchemy, or begin the URL with postgresql://"
         raise ImportError(f"a URL that names a driver needs SQLAlchemy: {how}") from error
 
     try:
         url = make_url(given)
-    except ValueError:  # Its message quotes the port, which may be a misplaced password.
+    except ArgumentError, ValueError:  # Both quote the port, which may be a misplaced password.
         raise driver.ProgrammingError(
             "invalid port in the SQLAlchemy URL: percent-encode special characters of the password,"
             " and write several hosts as ?host=a:5432&host=b:5432"
