@@ -1,6 +1,7 @@
 # Installs pg_lease.hpp with files for CMake and pkg-config, or offers the target pg_lease::pg_lease to a
 # project that fetches this folder.
-cmake_minimum_required(VERSION 3.14)
+# The minimum is the CMake of Debian 12, which builds the package libpg-lease-dev.
+cmake_minimum_required(VERSION 3.25...4.4)
 project(pg_lease VERSION 1.11.0 LANGUAGES CXX)
 
 find_package(PostgreSQL REQUIRED)
@@ -10,12 +11,12 @@ include(CMakePackageConfigHelpers)
 
 add_library(pg_lease INTERFACE)
 add_library(pg_lease::pg_lease ALIAS pg_lease)
-target_compile_features(pg_lease INTERFACE cxx_std_17)
+target_compile_features(pg_lease INTERFACE cxx_std_23)
 target_link_libraries(pg_lease INTERFACE PostgreSQL::PostgreSQL Threads::Threads)
 target_include_directories(pg_lease INTERFACE
     $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 
-if(CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
+if(PROJECT_IS_TOP_LEVEL)
     set(config ${CMAKE_INSTALL_DATADIR}/cmake/pg_lease)
     # pg_lease.pc is written during the installation, because `cmake --install --prefix` can change the prefix.
     install(CODE "

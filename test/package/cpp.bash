@@ -42,7 +42,7 @@ by_copy() { cp "$top/clients/cpp/pg_lease.hpp" . && sh "$top/clients/cpp/example
 
 # by_cmake LINE...: with these lines at the end of the project
 by_cmake() {
-    printf '%s\n' 'cmake_minimum_required(VERSION 3.14)' 'project(report CXX)' 'add_executable(report report.cpp)' "$@" >CMakeLists.txt
+    printf '%s\n' 'cmake_minimum_required(VERSION 4.4)' 'project(report CXX)' 'add_executable(report report.cpp)' "$@" >CMakeLists.txt
     cmake -B build -DCMAKE_PREFIX_PATH="$work/usr" && cmake --build build && mv build/report .
 }
 

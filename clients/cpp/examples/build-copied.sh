@@ -1,2 +1,2 @@
 #!/bin/sh
-g++ -std=c++17 -I. -I"$(pg_config --includedir)" report.cpp -o report -lpq -pthread
+g++ -std=c++23 -I. -I"$(pg_config --includedir)" report.cpp -o report -lpq -pthread

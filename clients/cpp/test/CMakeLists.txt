@@ -1,14 +1,11 @@
 # The tests need a server: run ctest through test/harness/beside-server.
 find_package(Boost REQUIRED COMPONENTS unit_test_framework)
-set(CMAKE_CXX_STANDARD 17)
+set(CMAKE_CXX_STANDARD 23)
 add_compile_options(-Wall -Wextra -Wpedantic -Wshadow -Werror)
 
-add_library(stop_token OBJECT stop_token.cpp)
-target_compile_features(stop_token PRIVATE cxx_std_20)
-target_link_libraries(stop_token pg_lease)
 set(sources callbacks.cpp calls.cpp failover.cpp overlap.cpp recipes.cpp troubles.cpp)
 add_executable(tests ${sources})
-target_link_libraries(tests stop_token pqxx pg_lease Boost::unit_test_framework)
+target_link_libraries(tests pqxx pg_lease Boost::unit_test_framework)
 
 foreach(source ${sources})
     set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${source})
@@ -27,7 +24,8 @@ foreach(source ${sources})
     endforeach()
 endforeach()
 
-foreach(compiler g++ clang++)
+# g++-12 is the compiler of Debian 12, whose users get the header as a package.
+foreach(compiler g++ g++-12 clang++-22)
     set(name ${compiler}_builds_the_first_example_and_warns_only_of_dropped_leases)
     add_test(NAME ${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/compiler ${compiler} -I${PostgreSQL_INCLUDE_DIR})
     set_tests_properties(${name} PROPERTIES RESOURCE_LOCK nightly-report COST 100)

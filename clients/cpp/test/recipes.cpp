@@ -4,7 +4,16 @@
 
 #include <future>
 
-bool is_told_to_stop(const Lease &lease); // in C++20
+namespace {
+
+bool is_told_to_stop(const Lease &lease) {
+    const std::stop_token token = pg_lease::stop_token(lease);
+    for (int i = 0; i < 1000 && !token.stop_requested(); i++)
+        std::this_thread::sleep_for(10ms);
+    return token.stop_requested();
+}
+
+} // namespace
 
 static_assert(!std::is_invocable_v<decltype(pg_lease::fence), Lease &, pqxx::nontransaction &>);
 
