@@ -4,7 +4,11 @@
 
 #include "pg_lease.hpp"
 
+// libpqxx 6 includes <ciso646>, which libstdc++ answers with a #warning.
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wcpp"
 #include <pqxx/pqxx>
+#pragma GCC diagnostic pop
 
 namespace pg_lease {
 namespace detail {
