@@ -137,11 +137,9 @@ double call(const std::string &order, const Locked &locked, std::size_t worker) 
 }
 
 void in_threads(std::size_t count, const std::function<void(std::size_t)> &work) {
-    std::list<std::thread> threads;
+    std::list<std::jthread> threads;
     for (std::size_t i = 0; i < count; i++)
         threads.emplace_back(work, i);
-    for (std::thread &thread : threads)
-        thread.join();
 }
 
 void measure(const std::string &order, const std::vector<Locked> &workers, double seconds) {
@@ -152,8 +150,8 @@ void measure(const std::string &order, const std::vector<Locked> &workers, doubl
         for (; seconds_since(began) < seconds; calls++)
             longest[i] = std::max(longest[i], call(order, workers[i], i));
     });
-    std::cout << calls << ' ' << seconds_since(began) << ' '
-              << *std::max_element(longest.begin(), longest.end()) << std::endl;
+    std::cout << calls << ' ' << seconds_since(began) << ' ' << std::ranges::max(longest)
+              << std::endl;
 }
 
 // Returns the measured duration in seconds.

@@ -36,7 +36,8 @@ public:
     // Calls `connect` for each new connection, for example to use a password that rotates. The
     // library closes the connections. The function runs in background threads, and a slow call can
     // outlive this object. With several hosts, it must set target_session_attrs=read-write.
-    template <class Connect, class = std::enable_if_t<std::is_invocable_r_v<PGconn *, Connect>>>
+    template <class Connect>
+    requires std::is_invocable_r_v<PGconn *, Connect>
     explicit Leases(Connect connect, const Limits &limits = {}, OnEvent on_event = {})
         : shared_(std::make_shared<detail::Shared>("", std::move(connect), limits,
                                                    std::move(on_event))) {}
@@ -67,8 +68,8 @@ public:
 
     // If `work` returns a future or a container of futures, run() holds the lease until they are
     // ready, and throws the first of their exceptions. A coroutine does not compile.
-    template <class Work,
-              class = std::enable_if_t<detail::is_pending<std::invoke_result_t<Work &, Lease &>>>>
+    template <class Work>
+    requires detail::Unfinished<std::invoke_result_t<Work &, Lease &>>
     bool run(const Names &names, const Options &options, Work work) const {
         return run(names, options,
                    [&](Lease &lease) { detail::await_result(std::invoke(work, lease)); });

@@ -41,7 +41,7 @@ private:
     bool warns_of_own_lease(const Claim &claim, const Tenures &held) {
         for (const auto &tenure : held)
             for (const std::string &name : tenure->claim.names)
-                if (claim.names.count(name) > 0) {
+                if (claim.names.contains(name)) {
                     const std::string line = "the holder of " + title_of({name}) +
                                              " is waiting for its own lease: "
                                              "leases are not reentrant, so remove the nested call";

@@ -2,6 +2,8 @@
 #pragma once
 
 #include <chrono>
+#include <compare>
+#include <concepts>
 #include <cstdint>
 #include <functional>
 #include <initializer_list>
@@ -9,7 +11,6 @@
 #include <set>
 #include <stdexcept>
 #include <string>
-#include <type_traits>
 #include <vector>
 
 namespace pg_lease {
@@ -57,9 +58,7 @@ private:
 // "b"}.
 class Names {
 public:
-    template <class Text,
-              class = std::enable_if_t<std::is_convertible_v<const Text &, std::string>>>
-    Names(const Text &name) : all_{name} {}
+    template <std::convertible_to<std::string> Text> Names(const Text &name) : all_{name} {}
     Names(std::initializer_list<std::string> names) : all_(names) {}
     Names(const std::vector<std::string> &names) : all_(names.begin(), names.end()) {}
 
@@ -89,26 +88,11 @@ struct OptionalDuration : std::optional<Duration> {
 };
 
 // The operators of std::optional are ambiguous for two objects of a derived class.
-namespace detail {
-template <class T> using Comparison = std::enable_if_t<std::is_same_v<T, OptionalDuration>, bool>;
-}
-template <class T> detail::Comparison<T> operator==(const T &a, const T &b) {
+template <std::same_as<OptionalDuration> T> bool operator==(const T &a, const T &b) {
     return a.plain() == b.plain();
 }
-template <class T> detail::Comparison<T> operator!=(const T &a, const T &b) {
-    return a.plain() != b.plain();
-}
-template <class T> detail::Comparison<T> operator<(const T &a, const T &b) {
-    return a.plain() < b.plain();
-}
-template <class T> detail::Comparison<T> operator<=(const T &a, const T &b) {
-    return a.plain() <= b.plain();
-}
-template <class T> detail::Comparison<T> operator>(const T &a, const T &b) {
-    return a.plain() > b.plain();
-}
-template <class T> detail::Comparison<T> operator>=(const T &a, const T &b) {
-    return a.plain() >= b.plain();
+template <std::same_as<OptionalDuration> T> auto operator<=>(const T &a, const T &b) {
+    return a.plain() <=> b.plain();
 }
 
 // How many connections a Leases object may open, in addition to the one for renewals.

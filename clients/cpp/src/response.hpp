@@ -56,8 +56,8 @@ struct Response {
         return *this;
     }
     bool has_sqlstate(std::initializer_list<const char *> starts) const {
-        return std::any_of(starts.begin(), starts.end(),
-                           [this](const char *start) { return sqlstate.rfind(start, 0) == 0; });
+        return std::ranges::any_of(
+            starts, [this](const char *start) { return sqlstate.starts_with(start); });
     }
 };
 
@@ -95,7 +95,7 @@ inline Response read_result(const PGresult *result) {
 }
 
 inline void reject_zero_byte(const std::string &text) {
-    if (text.find('\0') != std::string::npos)
+    if (text.contains('\0'))
         throw Error("a string for PostgreSQL must not contain a zero byte", "22021");
 }
 

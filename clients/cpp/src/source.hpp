@@ -87,7 +87,7 @@ private:
         if (PQstatus(connection.get()) == CONNECTION_OK)
             return {connection, {}};
         Response failure = unsent(one_line(PQerrorMessage(connection.get())));
-        if (failure.message.find("timeout expired") != std::string::npos)
+        if (failure.message.contains("timeout expired"))
             failure.message += " (raise connect_timeout to allow more time)";
         if (!has_connected_ && now() - began < max_refusal_delay)
             failure.sqlstate = rejection_sqlstate(connection.get());
@@ -98,7 +98,7 @@ private:
     Settings defaults_for(std::chrono::seconds timeout) const {
         // libpq's own message would quote the URI, which can contain a password.
         PQconninfoOption *const parsed = PQconninfoParse(settings_.c_str(), nullptr);
-        if (parsed == nullptr && settings_.find("://") != std::string::npos)
+        if (parsed == nullptr && settings_.contains("://"))
             throw Error(
                 "invalid connection URI: check its syntax, and percent-encode special characters");
         PQconninfoFree(parsed);
@@ -133,7 +133,7 @@ private:
     // libpq shows its default, "any", like a choice of the application. Such a choice still wins if
     // it is in the connection string or the environment, but in a service file it cannot be seen.
     static bool accepts_any_of_several_hosts(Settings given) {
-        return (given["host"] + given["hostaddr"]).find(',') != std::string::npos &&
+        return (given["host"] + given["hostaddr"]).contains(',') &&
                given["target_session_attrs"] == "any" &&
                std::getenv("PGTARGETSESSIONATTRS") == nullptr; // NOLINT(concurrency-mt-unsafe)
     }
@@ -161,7 +161,7 @@ private:
             return "28P01";
         const std::string reason = one_line(PQerrorMessage(connection));
         for (const char *const sqlstate : {"28P01", "28000", "3D000"})
-            if (reason.size() >= 5 && reason.compare(reason.size() - 5, 5, sqlstate) == 0)
+            if (reason.ends_with(sqlstate))
                 return sqlstate;
         return "";
     }

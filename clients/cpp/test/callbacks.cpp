@@ -113,7 +113,7 @@ BOOST_AUTO_TEST_CASE(a_transaction_of_the_connect_function_is_reported_but_not_c
     options.log = [&](const std::string &line) { log += line; };
     BOOST_CHECK(leases.run("job", options, [](Lease &) {}));
     BOOST_CHECK_EQUAL(Database().sql("SELECT count(*) FROM fixtures"), "0");
-    BOOST_CHECK(log.find("open transaction") != std::string::npos);
+    BOOST_CHECK(log.contains("open transaction"));
 }
 
 BOOST_AUTO_TEST_CASE(a_returned_future_finishes_under_the_lease_and_decides_the_outcome) {

@@ -51,7 +51,7 @@ bool throws(const std::string &words, const std::function<void()> &call) {
     try {
         call();
     } catch (const Kind &error) {
-        return std::string(error.what()).find(words) != std::string::npos;
+        return std::string(error.what()).contains(words);
     }
     return false;
 }

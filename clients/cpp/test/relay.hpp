@@ -46,7 +46,7 @@ private:
 
         void run_at(std::string_view bytes) {
             std::unique_lock lock(mutex);
-            if (!action || bytes.find(text) == std::string_view::npos)
+            if (!action || !bytes.contains(text))
                 return;
             const auto due = std::exchange(action, nullptr);
             lock.unlock();
@@ -59,8 +59,7 @@ private:
         std::atomic<bool> has_begun{false};
 
         bool begins_at(std::string_view bytes) {
-            return !text.empty() && bytes.find(text) != std::string_view::npos &&
-                   !has_begun.exchange(true);
+            return !text.empty() && bytes.contains(text) && !has_begun.exchange(true);
         }
     };
 

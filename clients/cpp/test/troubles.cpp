@@ -21,7 +21,7 @@ std::future<bool> queued(const std::function<bool()> &call) {
     eventually([&] {
         std::string status;
         std::getline(std::ifstream("/proc/self/task/" + std::to_string(thread) + "/stat"), status);
-        return status.find(") S ") != std::string::npos;
+        return status.contains(") S ");
     });
     return result;
 }
@@ -55,7 +55,7 @@ constexpr const char *lost_earlier =
 pg_lease::Options noting(const std::string &words, std::atomic<bool> &has_seen) {
     pg_lease::Options options(600s);
     options.log = [words, &has_seen](const std::string &line) {
-        if (line.find(words) != std::string::npos)
+        if (line.contains(words))
             has_seen = true;
     };
     return options;
@@ -96,9 +96,9 @@ BOOST_AUTO_TEST_CASE(an_on_event_that_blocks_or_throws_delays_nothing_and_floods
         BOOST_CHECK(throws<Lost>("it has expired or was broken", [&] { lease.sleep(1min); }));
     });
     BOOST_CHECK_EQUAL(events, 50'000);
-    BOOST_CHECK(log.find("dropped an event") != std::string::npos);
-    BOOST_CHECK(log.find("on_event failed: broken") != std::string::npos);
-    BOOST_CHECK_LE(std::count(log.begin(), log.end(), '\n'), 10);
+    BOOST_CHECK(log.contains("dropped an event"));
+    BOOST_CHECK(log.contains("on_event failed: broken"));
+    BOOST_CHECK_LE(std::ranges::count(log, '\n'), 10);
 }
 
 BOOST_AUTO_TEST_CASE(a_wait_inside_the_fence_of_a_released_lease_gets_a_warning) {
@@ -280,7 +280,7 @@ BOOST_AUTO_TEST_CASE(the_destructor_releases_a_lease_whose_failure_cannot_be_rec
     const Database db;
     const std::string log = default_log_of([&] { fail_behind_lock(Leases(), db, 600s); });
     BOOST_CHECK_EQUAL(column("last_end", "job"), "released");
-    BOOST_CHECK(log.find("could not record the failed run") != std::string::npos);
+    BOOST_CHECK(log.contains("could not record the failed run"));
 }
 
 BOOST_AUTO_TEST_CASE(a_failure_is_recorded_after_a_lock_that_outlasts_the_ttl) {
