@@ -22,17 +22,29 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
-      image: node:20-bookworm-slim # Debian 12, whose own Node.js is too old
+      image: debian:12-slim
       options: --privileged # some tests make namespaces
-      volumes:
-        - /usr/lib/jvm/temurin-21-jdk-amd64:/usr/lib/jvm/temurin-21:ro # the runner's Java has virtual threads
     env:
       KEEP: 1
       MAJOR: ${{ inputs.major }}
       PG_CONFIG: /usr/lib/postgresql/${{ inputs.major }}/bin/pg_config
     steps:
       - name: Install git and make
-        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates curl git libatomic1 make
+
+      # Debian's own are too old. Its compiler stays, because it also builds the packages.
+      - name: Install the languages of the libraries
+        uses: jdx/mise-action@bc30249b41c81d3b2b854c6d75811b645312ae9f # v5.9.1
+        with:
+          mise_dir: /opt/mise # the tests run as another user
+          add_shims_to_path: false
+          tool_versions: |
+            cmake 4.4
+            go 1.27
+            java temurin-25
+            maven 3.10
+            node 26
+            python 3.15
 
       # The component of a major has its packages before they are released to `main`, too.
       - name: Add the package source of the PostgreSQL project
