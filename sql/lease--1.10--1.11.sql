@@ -85,6 +85,48 @@ BEGIN
     END IF;
 END $$;
 
+-- Locks the view "leases" in rounds that are shorter than deadlock_timeout, so that its readers go on beside a long
+-- transaction. Errors: 55P03 after lock_timeout, or if it would stop jobs.
+--
+-- An update that started before version 1.4 has already locked the views of the runs. A job that waits for those must
+-- not wait for a second round, and if it has read "leases", it would become the victim of a deadlock.
+DO LANGUAGE plpgsql $$
+DECLARE
+    lock_timeout CONSTANT pg_catalog.text := pg_catalog.current_setting('lock_timeout');
+    search_path CONSTANT pg_catalog.text := pg_catalog.current_setting('search_path');
+    view CONSTANT pg_catalog.regclass := 'leases';
+    gives_up_at pg_catalog.timestamptz;
+    round_time interval;
+    has_waited boolean := false;
+BEGIN
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    gives_up_at := clock_timestamp() + NULLIF(lock_timeout, '0')::interval;
+    round_time := LEAST(current_setting('deadlock_timeout')::interval, interval '1 s') * 0.8;
+    LOOP
+        PERFORM FROM pg_locks AS job
+          WHERE NOT job.granted AND pg_backend_pid() = ANY (pg_blocking_pids(job.pid))
+            AND (has_waited OR job.pid IN (SELECT pid FROM pg_locks WHERE relation = view AND granted));
+        IF FOUND THEN
+            RAISE lock_not_available USING MESSAGE := 'could not lock view "leases" without stopping jobs',
+                HINT := 'Run ALTER EXTENSION lease UPDATE TO ''1.10'', commit, and repeat this command.';
+        END IF;
+        BEGIN
+            PERFORM set_config('lock_timeout', format('%ss',
+                GREATEST(date_part('epoch', LEAST(round_time, gives_up_at - clock_timestamp())), 0.001)), true);
+            -- This changes nothing, and locks only the view. LOCK TABLE would recurse into dist_lock.
+            EXECUTE format('ALTER VIEW %s OWNER TO %s', view, (SELECT relowner::regrole FROM pg_class WHERE oid = view));
+            EXIT;
+        EXCEPTION WHEN lock_not_available THEN
+            IF clock_timestamp() >= gives_up_at THEN
+                RAISE;
+            END IF;
+        END;
+        has_waited := true;
+        PERFORM pg_sleep_for(LEAST(round_time, gives_up_at - clock_timestamp()));
+    END LOOP;
+    PERFORM set_config('lock_timeout', lock_timeout, true), set_config('search_path', search_path, true);
+END $$;
+
 -- This view now counts the waiters that poll.
 DO LANGUAGE plpgsql $$
 DECLARE -- a new definition would reset options that an administrator has set, such as security_invoker

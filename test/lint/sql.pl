@@ -77,6 +77,7 @@ for my $file (@ARGV)
 		$text =~ s/^\\.*$//mg;
 		$text =~ s/--.*$//mg;
 		$text =~ s/^SET LOCAL search_path = pg_catalog, pg_temp;.*//ms;    # the rest finds nothing of others
+		$text =~ s/^BEGIN\n +SET LOCAL search_path = pg_catalog, pg_temp;.*?^END \$\$;/;/msg;    # nor does such a block
 		# An update replaces views and routines, which the server refuses for those of others.
 		# test/sql/runs_search_path.sql checks the routines in PL/pgSQL.
 		if ($file =~ /--.*--/)

@@ -127,6 +127,8 @@ for my $version (sql_versions_from('1.2'))
 	install($version);
 	my $load = Lease::Node::pgbench_start($node, '-c 4', slurp_file("$top/test/upgrade/runs.pgbench"));
 	ok(eventually($admin, 'SELECT count(*) > 10 FROM lease_runs'), "jobs run in version $version");
+	# From PostgreSQL 18 on, a single update from 1.2 gives up if it meets a job that finishes. See 078_busy.pl.
+	$admin->must("$update TO '1.10'") if $version eq '1.2';
 	$admin->must("BEGIN; $update");
 	is(Lease::Session->connect($node)->query(q{SELECT lease_try('plain', 'a', '1 h'), lease_renew('plain', 'a', '1 h')}), 't|t', 'an open update blocks no lease');
 	my $count = $admin->must('SELECT count(*) FROM lease_runs; COMMIT');

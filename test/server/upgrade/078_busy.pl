@@ -86,6 +86,35 @@ $vacuum->must('COMMIT');
 is($admin->answer->{state}, '', 'the update from 1.5 does not wait for the open transaction of that job');
 $job->must('COMMIT');
 
+my $admin_waits = "SELECT $reader->{pid} = ANY (pg_blocking_pids($admin->{pid}))";
+install('extension', '1.10');
+$reader->must('BEGIN; TABLE leases');
+is($admin->query(q{SET LOCAL lock_timeout = '100ms'; ALTER EXTENSION lease UPDATE}), '55P03', 'lock_timeout limits the wait for a reader of leases');
+$admin->send('ALTER EXTENSION lease UPDATE');
+ok(eventually($job, $admin_waits), 'without it, the update waits');
+is($job->query('SELECT count(*) FROM leases'), '0', 'others read leases meanwhile');
+$reader->must('COMMIT');
+is($admin->answer->{state}, '', 'the update ends after that reader');
+
+# From PostgreSQL 18 on, the lease_run_finish of version 1.2 itself reads leases before it locks a view of the runs.
+for my $case ([ 'the job', $job ], [ 'another session', $reader ])
+{
+	my ($who, $session) = @$case;
+	install('extension', '1.2');
+	my $token = $job->must(q{SELECT lease_try_once('job', 'a', '1 h', 'key')});
+	$session->must('BEGIN; TABLE leases');
+	$admin->must(q{BEGIN; ALTER EXTENSION lease UPDATE TO '1.10'});
+	$job->send("SELECT lease_run_finish('job', $token), true");
+	eventually($vacuum, "SELECT $admin->{pid} = ANY (pg_blocking_pids($job->{pid}))") or BAIL_OUT('the job does not wait');
+	like($admin->send('ALTER EXTENSION lease UPDATE')->answer->{hint}, qr/UPDATE TO '1.10', commit/,
+		"if $who has read leases, the update from 1.2 gives up");
+	$admin->must('ROLLBACK');
+	is($job->got, '|t', 'the job finishes');
+	$session->must('COMMIT');
+	$admin->must(q{ALTER EXTENSION lease UPDATE TO '1.10'});
+	is($admin->send('ALTER EXTENSION lease UPDATE')->answer->{state}, '', 'the two steps of the hint work');
+}
+
 Lease::Node::unhurt($node);
 $node->stop;
 done_testing();
