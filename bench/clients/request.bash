@@ -8,7 +8,7 @@ declare -A request_targets=([extension_1]=0.85 [extension_4]=0.85 [extension_16]
 # Restarts PostgreSQL and replaces the durable Redis, so the other rows have to run first.
 slow_down_disks() {
     local data as_owner=() library=$LEASE_SOCKET_DIR/slow_disk.so # where the server's user can read it
-    "${CXX:-g++}" -std=c++17 -O2 -shared -fPIC -o "$library" bench/clients/slow_disk.cpp
+    "${CXX:-g++}" -std=c++23 -O2 -shared -fPIC -o "$library" bench/clients/slow_disk.cpp
     chmod a+rx "$library"
     data=$(sql 'SHOW data_directory')
     [ -O "$data" ] || as_owner=(test/harness/as-user "$(stat -c %U "$data")")

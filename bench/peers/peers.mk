@@ -3,7 +3,7 @@
 .PHONY: peers
 peers: build/peers/driver
 
-PEERS_CXXFLAGS = -std=c++17 -O2 -Wall -Wextra -pthread $(if $(WERROR),-Werror)
+PEERS_CXXFLAGS = -std=c++23 -O2 -Wall -Wextra -pthread $(if $(WERROR),-Werror)
 PEERS_LIBS = $(shell pkg-config --libs grpc++ protobuf hiredis) -L$(libdir) -lpq
 PEERS_OBJS = $(patsubst $(TOP)/bench/%.cpp,build/%.o,$(wildcard $(TOP)/bench/peers/*.cpp))
 
@@ -18,7 +18,7 @@ build/peers/driver: $(PEERS_OBJS) $(ETCD_OBJS)
 $(PEERS_OBJS): build/%.o: $(TOP)/bench/%.cpp $(TOP)/bench/peers/contender.hpp build/peers/protocol
 	$(CXX) $(PEERS_CXXFLAGS) -I$(includedir) -isystem build/peers -c -o $@ $<
 $(ETCD_OBJS): %.o: build/peers/protocol
-	$(CXX) -std=c++17 -O1 -Ibuild/peers -c -o $@ $*.cc
+	$(CXX) -std=c++23 -O1 -Ibuild/peers -c -o $@ $*.cc
 build/peers/protocol:
 	@$(MKDIR_P) $(@D)
 	protoc --proto_path=$(GOCODE)/go.etcd.io --proto_path=$(GOCODE)/github.com/gogo/protobuf \

@@ -27,7 +27,7 @@ SCDOC ?= $(shell command -v scdoc 2>/dev/null)
 VERSION := $(shell sed -n 's/^   "version": "\(.*\)",$$/\1/p' $(TOP)/META.json)
 CXXFLAGS ?= -O2 -g
 # UBSan checks a vptr through a pipe, and reports an error if a test leaves no free descriptor.
-FLAGS := $(CXXFLAGS) -std=c++17 -Wall -Wextra -pthread \
+FLAGS := $(CXXFLAGS) -std=c++23 -Wall -Wextra -pthread \
 	$(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage -fprofile-update=atomic) \
 	$(LEASECTL_SANITIZE:%=-fno-sanitize-recover=all -fsanitize=% -fno-sanitize=vptr)
 DEFINES := $(CPPFLAGS) -I$(TOP)/src -I$(includedir) $(if $(LEASECTL_PORTABLE),-DLEASECTL_PORTABLE)

@@ -59,8 +59,8 @@ missing_for_peers() {
 missing() {
     case $1 in
         fuzz)
-            programs clang++:clang
-            compgen -G '/usr/lib/llvm-*/lib/clang/*/lib/*/libclang_rt.fuzzer-*.a' >/dev/null || echo libclang-rt-dev
+            programs clang++-22:clang-22
+            compgen -G '/usr/lib/llvm-22/lib/clang/*/lib/*/libclang_rt.fuzzer*.a' >/dev/null || echo libclang-rt-22-dev
             ;;
         test-majors | test-package | test-upgrade | test-readme) programs debootstrap git ;;
         pictures) programs dot:graphviz ;;
@@ -70,7 +70,7 @@ missing() {
         test) missing_for_suites ;;
         test-package) programs buildah ;;
         test-faults) programs patch && SUITES='server chaos' missing_for_suites ;;
-        lint) programs patch clang-format clang-tidy cppcheck shellcheck perlcritic:libperl-critic-perl objdump:binutils rubocop phpcs:php-codesniffer ;;
+        lint) programs patch clang-format clang-tidy-22 cppcheck shellcheck perlcritic:libperl-critic-perl objdump:binutils rubocop phpcs:php-codesniffer ;;
         test-memory) programs valgrind bzip2 bison flex && SUITES=server missing_for_suites ;;
         coverage) programs gcovr ;;
         bench | bench-instructions) programs valgrind pgrep:procps ;;
@@ -105,7 +105,8 @@ missing_for_systems() {
         case $system in
             i386) programs i686-linux-gnu-g++:g++-i686-linux-gnu ;;
             arm64) programs aarch64-linux-gnu-g++:g++-aarch64-linux-gnu qemu-aarch64:qemu-user ;;
-            clang) programs clang++:clang ;;
+            clang) programs clang++-22:clang-22 ;;
+            gcc12) programs g++-12 ;;
             macos) python3 -m pip --version >/dev/null 2>&1 || echo python3-pip ;;
         esac
     done

@@ -1,5 +1,5 @@
 # The programs that tests and benchmarks need. The Makefile includes this file after PGXS.
-TEST_CXXFLAGS = -std=c++17 -Wall -Wextra -DBOOST_TEST_DYN_LINK $(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage)
+TEST_CXXFLAGS = -std=c++23 -Wall -Wextra -DBOOST_TEST_DYN_LINK $(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage)
 SANITIZERS = -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=all
 
 # Unit tests see the core only. With UNIT_SANITIZE=1 they take much longer to compile.
@@ -34,14 +34,14 @@ build/failover/holder: $(HOLDER_OBJS)
 # The server loads these, so that a test can set its clock or stall its disk.
 build/chaos/clock.so build/chaos/stalled_disk.so: build/chaos/%.so: $(TOP)/test/chaos/preload/%.cpp .flags
 	@$(MKDIR_P) $(@D)
-	$(CXX) -std=c++17 -O2 -Wall -Wextra $(if $(WERROR),-Werror) -shared -fPIC -o $@ $<
+	$(CXX) -std=c++23 -O2 -Wall -Wextra $(if $(WERROR),-Werror) -shared -fPIC -o $@ $<
 
 # The times of leasectl, with which those of the libraries are compared
 LEASECTL_SOURCES = $(wildcard $(TOP)/src/leasectl/*/*.?pp)
 LEASECTL_PARTS = $(patsubst $(TOP)/src/%.cpp,build/%.o,$(filter %.cpp,$(LEASECTL_SOURCES)))
 build/clients/leasectl: $(TOP)/clients/conformance/leasectl.cpp $(LEASECTL_SOURCES) | leasectl
 	@$(MKDIR_P) $(@D)
-	$(CXX) -std=c++17 -Wall -Wextra $(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage) $(LEASECTL_SANITIZE:%=-fsanitize=%) \
+	$(CXX) -std=c++23 -Wall -Wextra $(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage) $(LEASECTL_SANITIZE:%=-fsanitize=%) \
 		-I$(TOP)/src -I$(includedir) -o $@ $< $(LEASECTL_PARTS) -L$(libdir) -lpq -pthread
 
 include $(TOP)/bench/peers/peers.mk

@@ -27,7 +27,7 @@ struct Change {
 
 bool is_inside_run_of(const std::string &name, const std::string &owner) {
     return variable("LEASE_OWNER") == owner &&
-           variable("LEASE_TOKENS").find(json_string(name) + ": ") != std::string::npos;
+           variable("LEASE_TOKENS").contains(json_string(name) + ": ");
 }
 
 // A hand-over without a response counts as a loss. The successor may already be running, even if a

@@ -31,7 +31,7 @@ void check_name(const char *source, const std::string &name) {
 // Removes what a message of libpq quotes from the input, except single characters and keywords.
 std::string without_input(const std::string &message) {
     for (const char *harmless : {"invalid connection option", "invalid URI query parameter"})
-        if (message.rfind(harmless, 0) == 0 && message.find('@') == std::string::npos)
+        if (message.starts_with(harmless) && !message.contains('@'))
             return message;
     std::size_t at = message.find('"');
     while (at != std::string::npos && message.find('"', at + 1) == at + 2)
@@ -41,7 +41,7 @@ std::string without_input(const std::string &message) {
 
 // Detects a fragment of a password that has ended up in the value of another keyword.
 void check_part(const std::string &keyword, const std::string &value) {
-    const bool is_host_name = keyword == "host" && value.find('/') == std::string::npos;
+    const bool is_host_name = keyword == "host" && !value.contains('/');
     const std::size_t sign = value.find('@', 1); // at the start, it marks an abstract socket
     if (keyword != "password" && strcasestr(value.c_str(), ";password=") != nullptr)
         refuse("-d", "separate the parts of a connection string with spaces, not with \";\"");
@@ -55,7 +55,7 @@ void check_database(const std::string &text) {
     const std::string scheme = scheme_of(text);
     if (!scheme.empty() && scheme != "postgresql" && scheme != "postgres")
         refuse("-d", "a URL must begin with \"postgresql://\", not with " + quoted(scheme + "://"));
-    if (scheme.empty() && text.find('=') == std::string::npos)
+    if (scheme.empty() && !text.contains('='))
         return;
     char *error = nullptr;
     const std::unique_ptr<PQconninfoOption, void (*)(PQconninfoOption *)> parts(

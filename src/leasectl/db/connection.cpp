@@ -92,7 +92,7 @@ bool takes_any_host(ConnectionOptions options) {
     PQconninfoFree(settings);
     PQfinish(connection);
     return values["target_session_attrs"] == "any" &&
-           (values["host"] + values["hostaddr"]).find(',') != std::string::npos;
+           (values["host"] + values["hostaddr"]).contains(',');
 }
 
 void send_cancel(PGcancel *handle) {

@@ -77,9 +77,9 @@ void Examination::settings() {
         if (!client_.session().has("lease_recovery_end")) // version 1.0 has no recovery period
             continue;
         const Grace grace = {*row[1], read_seconds(*row[2])};
-        if (row[0]->find("failover_grace") != std::string::npos)
+        if (row[0]->contains("failover_grace"))
             failover_grace_ = grace;
-        else if (row[0]->find("recovery_grace") != std::string::npos)
+        else if (row[0]->contains("recovery_grace"))
             recovery_grace_ = grace;
     }
     refused_settings(notices);

@@ -28,7 +28,7 @@ std::map<pid_t, Process> Daemons::running() const {
     ProcessIds all;
     for (pid_t pid = all.next(); pid != 0 && !remaining.empty(); pid = all.next()) {
         const pid_t session = getsid(pid);
-        const auto process = remaining.count(session) > 0 ? read_process(pid) : std::nullopt;
+        const auto process = remaining.contains(session) ? read_process(pid) : std::nullopt;
         if (process && !process->is_zombie) {
             found.emplace(pid, *process);
             remaining.erase(session);

@@ -31,9 +31,9 @@ std::vector<char *> environment_with(const std::vector<std::string> &added) {
     for (char **each = environ; *each != nullptr; each++) {
         const std::string assignment = *each;
         const std::string prefix = assignment.substr(0, assignment.find('=') + 1);
-        bool replaced = own_variables.count(prefix) > 0;
+        bool replaced = own_variables.contains(prefix);
         for (const std::string &one : added)
-            replaced = replaced || one.rfind(prefix, 0) == 0;
+            replaced = replaced || one.starts_with(prefix);
         if (!replaced)
             result.push_back(*each);
     }

@@ -46,7 +46,7 @@ constexpr const char *not_in_prerequisite_state = "55000";
 inline int status_of_error(const std::string &sqlstate) {
     if (sqlstate == insufficient_privilege)
         return exit_no_permission;
-    return sqlstate.compare(0, 2, "22") == 0 ? exit_usage : exit_unavailable;
+    return sqlstate.starts_with("22") ? exit_usage : exit_unavailable;
 }
 
 // Returns true if the same request would fail again, for example because a function or a privilege

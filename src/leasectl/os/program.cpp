@@ -25,7 +25,7 @@ bool is_executable(const std::string &path) {
 } // namespace
 
 std::optional<std::string> find_program(const std::string &name) {
-    if (name.empty() || name.find('/') != std::string::npos)
+    if (name.empty() || name.contains('/'))
         return exists(name) || errno == EACCES ? std::optional(name) : std::nullopt;
     const char *path = std::getenv("PATH");
     std::istringstream directories(std::string(path != nullptr ? path : "/bin:/usr/bin") + ":");
@@ -46,7 +46,7 @@ std::string interpreter_line(const std::string &name) {
     if (is_executable(file))
         std::ifstream(file).getline(line, sizeof line);
     const std::string first = line;
-    return first.compare(0, 2, "#!") == 0 ? first.substr(2) : "";
+    return first.starts_with("#!") ? first.substr(2) : "";
 }
 
 std::optional<std::string> missing_interpreter(const std::string &name) {

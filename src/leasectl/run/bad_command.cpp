@@ -38,7 +38,7 @@ void explain_exec_error(const RunOptions &options, int error) {
     if (const std::optional<std::string> interpreter = missing_interpreter(program))
         say("the script's #! line names the interpreter " + quoted(*interpreter) +
             ", which does not exist");
-    else if (program.find('\r') != std::string::npos)
+    else if (program.contains('\r'))
         say("the file that calls leasectl has Windows line endings (CRLF): convert it, for example "
             "with dos2unix");
     else if (program.find_first_of(" \t\n&|;<>()$`'\"*?=") != std::string::npos)
@@ -53,7 +53,7 @@ bool explain_line_ends(const std::string &program, int status) {
     constexpr int bad_option = 2; // a shell's exit status if CR follows "#!/bin/sh -e"
     if (status != exit_not_found && status != exit_not_executable && status != bad_option)
         return false;
-    const bool has_crlf = interpreter_line(program).find('\r') != std::string::npos;
+    const bool has_crlf = interpreter_line(program).contains('\r');
     if (has_crlf)
         say(quoted(program) +
             " has Windows line endings (CRLF): convert it, for example with dos2unix");

@@ -19,7 +19,7 @@ void refuse_line_break(const std::string &what, const std::string &text) {
 void refuse_unexpanded_key(const std::string &key) {
     // The server refuses a longer key, on which std::regex could overflow the stack.
     constexpr std::size_t max_size = 255;
-    if (key.find('$') != std::string::npos && key.size() <= max_size &&
+    if (key.contains('$') && key.size() <= max_size &&
         std::regex_search(key, std::regex(R"(\$[({]|^\$([A-Z_][A-Z0-9_]*|[a-z_][a-z0-9_]*)$)")))
         throw Failure(exit_usage, "the key " + quoted(key) +
                                       " was not expanded, so it would never change: write its "

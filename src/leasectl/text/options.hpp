@@ -24,7 +24,7 @@ struct CommandLine {
     bool has_early_separator = false; // "--" came before the operands
     std::string mistake;              // the error to show if a word was meant for an option
 
-    bool has(const char *option) const { return values.count(option) > 0; }
+    bool has(const char *option) const { return values.contains(option); }
     bool lacks_unit(const char *option) const; // its value is a bare number other than 0
     std::vector<std::string> all(const char *option) const;
 

@@ -46,7 +46,7 @@ std::string shell_operands(const std::vector<std::string> &operands) {
     bool has_dash = false;
     for (const std::string &operand : operands) {
         words += (words.empty() ? "" : " ") + shell_word(operand);
-        has_dash = has_dash || operand.compare(0, 1, "-") == 0;
+        has_dash = has_dash || operand.starts_with('-');
     }
     return has_dash ? "-- " + words : words;
 }
@@ -62,7 +62,7 @@ std::string sql_literal(const std::string &text) {
 
 std::string without_password(const std::string &text) {
     const bool may_have_one = strcasestr(text.c_str(), "password=") != nullptr ||
-                              text.find("://") != std::string::npos ||
+                              text.contains("://") ||
                               text.find('@', text.find(':')) != std::string::npos;
     return may_have_one ? text.substr(0, text.find_first_of("=:") + 1) + "..." : text;
 }
