@@ -3,6 +3,8 @@ package pg_lease;
 import java.io.IOException;
 import java.lang.reflect.Field;
 import java.net.Socket;
+import java.sql.Connection;
+import java.sql.SQLException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import jdk.net.ExtendedSocketOptions;
 import org.postgresql.PGConnection;
@@ -53,6 +55,22 @@ final class Internals {
       Log.warn("could not tune TCP keepalive, so waiters may be slow to notice a dead server: "
           + (ModuleLayer.boot().findModule("jdk.net").isPresent() ? error
               : "add \"requires jdk.net\" to module-info.java, or --add-modules jdk.net"), null);
+    }
+  }
+
+  /**
+   * Aborts a connection. Older drivers, such as Debian 12's, first check a permission, which Java
+   * always refuses since it has no security manager. This method then does the rest for them.
+   */
+  static void abort(Connection db) throws SQLException {
+    try {
+      db.abort(Runnable::run);
+    } catch (SecurityException refusal) {
+      try {
+        call(call(db, "getQueryExecutor"), "abort");
+      } catch (ReflectiveOperationException _) {
+        throw new SQLException("this driver cannot abort a connection: upgrade pgjdbc", refusal);
+      }
     }
   }
 

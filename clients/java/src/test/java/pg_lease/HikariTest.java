@@ -210,6 +210,27 @@ final class HikariTest extends Fixture {
     }
   }
 
+  @Test
+  void oldDriverAbortsBorrowedConnection() throws Exception {
+    String path = System.getProperty("old.driver") + ":" + CLASS_PATH;
+    String output = output(java(path, Abort.class.getName(), URL));
+    assertTrue(output.lines().anyMatch("closed: true"::equals), output); // HikariCP logs, too.
+  }
+
+  static final class Abort {
+    void main(String[] arguments) throws Exception {
+      HikariDataSource pool = new HikariDataSource();
+      pool.setJdbcUrl(arguments[0]);
+      pool.setMaximumPoolSize(1);
+      Connection borrowed = pool.getConnection();
+      Connection physical = (Connection) Session.driverOf(borrowed);
+      Session session = Session.of(borrowed, /* mayBePooled= */ true);
+      session.isUnusable = true;
+      session.disconnect();
+      IO.println("closed: " + physical.isClosed());
+    }
+  }
+
   private static long sessions(String application) throws SQLException {
     return (Long) sql(
         "SELECT count(*) FROM pg_stat_activity WHERE application_name = '" + application + "'");
