@@ -31,7 +31,7 @@ std::optional<std::string> find_program(const std::string &name) {
     std::istringstream directories(std::string(path != nullptr ? path : "/bin:/usr/bin") + ":");
     std::optional<std::string> found;
     for (std::string directory; std::getline(directories, directory, ':');) {
-        const std::string file = (directory.empty() ? "." : directory) + "/" + name;
+        std::string file = (directory.empty() ? "." : directory) + "/" + name;
         if (is_executable(file))
             return file;
         if (exists(file))
