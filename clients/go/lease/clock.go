@@ -2,6 +2,8 @@ package lease
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 )
@@ -41,11 +43,7 @@ func (c *clock) remove(l *Lease) {
 func (c *clock) all() []*Lease {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	all := make([]*Lease, 0, len(c.leases))
-	for l := range c.leases {
-		all = append(all, l)
-	}
-	return all
+	return slices.AppendSeq(make([]*Lease, 0, len(c.leases)), maps.Keys(c.leases))
 }
 
 // An alarm calls fire in a new goroutine, no later than the earliest time that was set since it last fired. It can fire

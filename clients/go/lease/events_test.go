@@ -17,7 +17,7 @@ func TestBlockedAndFailingFunctionForEventsCostsAFewLines(t *testing.T) {
 			panic("broken")
 		})})
 	l := newLease(context.Background(), leases, "job", time.Minute, nil)
-	for i := 0; i < mailboxSize+10; i++ {
+	for range mailboxSize + 10 {
 		l.emit("renewal", now())
 	}
 	close(unblock)

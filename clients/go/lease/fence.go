@@ -22,7 +22,7 @@ type PgxTx[Tag any] interface {
 	Commit(ctx context.Context) error
 }
 
-// FencePgx is like Lease.Fence, for a pgx.Tx. Before Go 1.21, write FencePgx[pgconn.CommandTag].
+// FencePgx is like Lease.Fence, for a pgx.Tx.
 func FencePgx[Tag any](ctx context.Context, l *Lease, tx PgxTx[Tag]) error {
 	return passFence(ctx, l, tx.Exec, watchPgx(tx), l.fenceStatement())
 }

@@ -19,7 +19,7 @@ func withoutDriver(ctx context.Context, ttl time.Duration) *Lease {
 }
 
 func TestLossDuringRenewal(t *testing.T) {
-	for i := 0; i < 20; i++ {
+	for i := range 20 {
 		l := withoutDriver(context.Background(), time.Hour)
 		end := make(chan bool)
 		var others sync.WaitGroup
@@ -36,7 +36,7 @@ func TestLossDuringRenewal(t *testing.T) {
 		}
 		others.Add(5)
 		go repeat(func() { l.countFrom(now()) })
-		for j := 0; j < 4; j++ { // This makes each call wait for the mutex.
+		for range 4 { // This makes each call wait for the mutex.
 			go repeat(func() {
 				l.mutex.Lock()
 				time.Sleep(time.Microsecond)
@@ -61,7 +61,7 @@ func (foreignContext) Done() <-chan struct{} { return make(chan struct{}) }
 func TestWaitLeavesNoContext(t *testing.T) {
 	l := withoutDriver(context.Background(), time.Second)
 	before := runtime.NumGoroutine()
-	for i := 0; i < 10; i++ {
+	for range 10 {
 		a := acquisition{Lease: l, ctx: foreignContext{context.Background()}, until: never, responder: new(server)}
 		if _, err := a.wait(); err == nil {
 			t.Fatal("there is a driver")

@@ -32,8 +32,7 @@ func (e *recoveryError) Unwrap() error { return e.class }
 // RecoveryEnd reports whether Acquire or Run failed because the server grants no leases for a while after a failover or
 // crash, and when that period ends. A web server can then respond with 503 and Retry-After, instead of 409.
 func RecoveryEnd(err error) (end time.Time, isRecovering bool) {
-	var refusal *recoveryError
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*recoveryError](err); ok {
 		return refusal.end, true
 	}
 	return time.Time{}, false

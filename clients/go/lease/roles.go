@@ -55,7 +55,7 @@ func (w *roleWatcher) checkFallback(ctx context.Context, pool poolStats) {
 	w.start(timeout, func() {
 		if !mayBorrow {
 			w.checkOwnConnection()
-		} else if role := w.roleOfPool(detached{ctx}); role != "" { // A hook that a wrapper hides may need the caller's values.
+		} else if role := w.roleOfPool(context.WithoutCancel(ctx)); role != "" { // A hook that a wrapper hides may need the caller's values.
 			w.noteRole(role)
 		}
 		p.checkedAt.Store(int64(now()))

@@ -29,7 +29,7 @@ type tenure struct {
 }
 
 // Err returns nil while the lease is held, and an ErrLost once it has been lost, released or handed over. It reads the
-// clock, and never blocks. With Go 1.20 or later, context.Cause returns the same error for the lease's context.
+// clock, and never blocks. context.Cause returns the same error for the lease's context.
 func (l *Lease) Err() error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()

@@ -123,8 +123,7 @@ func (a *acquisition) poll() (grant, error) {
 // this connection.
 func (a *acquisition) waitBeyondSlots() (grant, error) {
 	w := a.leases.waits
-	var once sync.Once
-	freeGrowth := func() { once.Do(func() { <-w.growth }) }
+	freeGrowth := sync.OnceFunc(func() { <-w.growth })
 	defer freeGrowth()
 	if now() < instant(w.fullUntil.Load()) {
 		return grant{}, nil

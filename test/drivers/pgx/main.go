@@ -22,7 +22,7 @@ var (
 	db             *pgx.Conn
 )
 
-func show(what string, value interface{}) { fmt.Printf("%s: %v\n", what, value) }
+func show(what string, value any) { fmt.Printf("%s: %v\n", what, value) }
 
 func must(err error) {
 	if err != nil {
@@ -32,17 +32,17 @@ func must(err error) {
 
 // The first column of the first row goes to result. Outside of Begin each statement is a
 // transaction of its own.
-func get(result interface{}, sql string, args ...interface{}) error {
+func get(result any, sql string, args ...any) error {
 	return db.QueryRow(ctx, sql, args...).Scan(result)
 }
 
-func truth(sql string, args ...interface{}) (answer bool) {
+func truth(sql string, args ...any) (answer bool) {
 	must(get(&answer, sql, args...))
 	return
 }
 
 // A token; nil if it is NULL.
-func token(sql string, args ...interface{}) (answer *int64) {
+func token(sql string, args ...any) (answer *int64) {
 	must(get(&answer, sql, args...))
 	return
 }
@@ -55,8 +55,7 @@ func orNull(token *int64) string {
 }
 
 func sqlstate(err error) string {
-	var failure *pgconn.PgError
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return failure.Code
 	}
 	return fmt.Sprint(err)

@@ -19,7 +19,7 @@ var (
 	db             *sql.DB
 )
 
-func show(what string, value interface{}) { fmt.Printf("%s: %v\n", what, value) }
+func show(what string, value any) { fmt.Printf("%s: %v\n", what, value) }
 
 func must(err error) {
 	if err != nil {
@@ -29,16 +29,16 @@ func must(err error) {
 
 // The first column of the first row goes to result. Outside of Begin each statement is a
 // transaction of its own.
-func get(result interface{}, query string, args ...interface{}) error {
+func get(result any, query string, args ...any) error {
 	return db.QueryRow(query, args...).Scan(result)
 }
 
-func truth(query string, args ...interface{}) (answer bool) {
+func truth(query string, args ...any) (answer bool) {
 	must(get(&answer, query, args...))
 	return
 }
 
-func token(query string, args ...interface{}) (answer sql.NullInt64) {
+func token(query string, args ...any) (answer sql.NullInt64) {
 	must(get(&answer, query, args...))
 	return
 }
@@ -51,8 +51,7 @@ func orNull(token sql.NullInt64) string {
 }
 
 func sqlstate(err error) string {
-	var failure *pq.Error
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*pq.Error](err); ok {
 		return string(failure.Code)
 	}
 	return fmt.Sprint(err)
