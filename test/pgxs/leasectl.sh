@@ -40,6 +40,6 @@ timers_with() {
 ok 'LEASECTL_PORTABLE=1 leaves the calls of Linux out' timers_with LEASECTL_PORTABLE=1 0
 ok 'without the flag they are built again' timers_with LEASECTL_PORTABLE= 1
 
-compiles_with_only() { make -n | grep -F leasectl/main.cpp | grep -E "^[^ ]+ $1 -std=c\+\+17"; }
+compiles_with_only() { make -n | grep -F leasectl/main.cpp | grep -E "^[^ ]+ $1 -std=c\+\+23"; }
 CXXFLAGS=-O1 ok "a plain make passes on the environment's CXXFLAGS, not the extension's" compiles_with_only -O1
 done_testing
