@@ -10,7 +10,7 @@ namespace {
 
 void promote(const std::string &how) {
     const std::string command = std::filesystem::path(__FILE__).replace_filename("two-servers");
-    // NOLINTNEXTLINE(cert-env33-c)
+    // NOLINTNEXTLINE(cert-env33-c,bugprone-command-processor)
     BOOST_REQUIRE_EQUAL(std::system(("'" + command + "' " + how).c_str()), 0);
 }
 
