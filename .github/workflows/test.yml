@@ -38,6 +38,8 @@ jobs:
       fail-fast: false
       matrix:
         command:
+          - make test SUITES=pgxs
+          - make test HOSTED=1 SUITES=conformance LANGS=python
           - make test-hosted SUITES=tap # all tests of leasectl with the hosted script
           - make test-memory MEMORY=assertions
     uses: ./.github/workflows/debian.yml

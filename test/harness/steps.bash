@@ -25,6 +25,21 @@ step() {
     rm "$log"
 }
 
+# two_steps LINE LINE: runs these lines of shell at the same time. The second gets a copy of the current directory.
+two_steps() {
+    local began=$SECONDS status=0 dir second
+    dir=$(mktemp -d)
+    cp -a . "$dir/tree"
+    (cd "$dir/tree" && bash -c "$2") </dev/null >"$dir/log" 2>&1 &
+    second=$!
+    step bash -c "$1"
+    wait "$second" || status=$?
+    printf '\n##### %s\n' "$2"
+    cat "$dir/log"
+    record "meanwhile: $2" $((SECONDS - began)) "$status" "$dir/log"
+    rm -rf "$dir"
+}
+
 # unavailable SELECTION WHERE REASON: counts a part that cannot run here. That is a failure if the user has selected the
 # parts by name, and a skip if SELECTION is empty.
 unavailable() {
