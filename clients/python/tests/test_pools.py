@@ -15,6 +15,7 @@ from psycopg_pool import ConnectionPool, PoolTimeout
 from helpers import OURS, TESTED, nothing, program, sql, until
 from pg_lease import Leases, _timeouts
 from pg_lease._db.policy import Policy
+from pg_lease._db.session import Session
 
 URL = "postgresql+psycopg:///?application_name=tested"
 
@@ -236,3 +237,21 @@ def test_calls_go_on_after_the_role_of_an_idle_connection_was_dropped(role):
         user = role("second")
         sql("DROP ROLE first")
         assert leases.run("k", nothing)
+
+
+def test_grant_counts_although_an_earlier_inspection_returns_after_it(role, monkeypatch):
+    grant = "GRANT EXECUTE ON FUNCTION lease_renew_each TO PUBLIC"
+    fetch = Session.fetch
+
+    def slowly(session, *arguments):
+        row = fetch(session, *arguments)
+        sql(grant)
+        return row
+
+    monkeypatch.setattr(Session, "fetch", slowly)
+    with ConnectionPool(f"user={role('late')}", open=True) as pool, Leases(pool) as leases:
+        sql("REVOKE EXECUTE ON FUNCTION lease_renew_each FROM PUBLIC")
+        try:
+            assert leases.run("job", nothing)
+        finally:
+            sql(grant)
