@@ -207,13 +207,7 @@ final class Acquisition {
   }
 
   private void joinQueue() throws InterruptedException {
-    for (String name : tenure.names) {
-      Tenure other = tenures.find(name);
-      if (other != null && other.acquirer == tenure.acquirer) {
-        Log.warn("the holder of " + other.title() + " is waiting for its own lease:"
-            + " leases are not reentrant, so remove the nested call, or use Leases.lock()", null);
-      }
-    }
+    Deadlocks.warnIfNested(tenures, tenure);
     position = waits.join(tenure.names);
     shouldAttempt = position.isFirst;
     await(() -> position.isFirst, waitDeadline);
@@ -222,23 +216,9 @@ final class Acquisition {
   private boolean await(BooleanSupplier condition, long deadline) throws InterruptedException {
     if (warnAt < deadline && !waits.await(condition, warnAt)) {
       warnAt = Timeouts.NEVER;
-      warnAboutDeadlock();
+      Deadlocks.warnAfterLongWait(tenures, tenure);
     }
     return waits.await(condition, deadline);
-  }
-
-  /** Two holders that wait for each other keep renewing, so nothing else would report it. */
-  private void warnAboutDeadlock() {
-    Tenure held = tenures.otherOfAcquirer(tenure);
-    Tenure fenced = tenures.behindOwnFence();
-    String hasWaited = " has waited 10 s for " + tenure.title()
-        + "; acquire all the leases in one call, with a list of names";
-    if (held != null) {
-      Log.warn("possible deadlock: the holder of " + held.title() + hasWaited, null);
-    } else if (fenced != null) {
-      Log.warn("possible deadlock: an open fenced transaction still holds " + fenced.title()
-          + ", and a call" + hasWaited, null);
-    }
   }
 
   /** Retries a step until the wait ends, or for longer while an attempt is in doubt. */
