@@ -108,7 +108,7 @@ BEGIN
             AND (has_waited OR job.pid IN (SELECT pid FROM pg_locks WHERE relation = view AND granted));
         IF FOUND THEN
             RAISE lock_not_available USING MESSAGE := 'could not lock view "leases" without stopping jobs',
-                HINT := 'Run ALTER EXTENSION lease UPDATE TO ''1.10'', commit, and repeat this command.';
+                HINT := 'Run ALTER EXTENSION lease UPDATE TO ''1.10'', commit, and repeat this command in a transaction of its own.';
         END IF;
         BEGIN
             PERFORM set_config('lock_timeout', format('%ss',

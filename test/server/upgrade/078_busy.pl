@@ -96,6 +96,18 @@ is($job->query('SELECT count(*) FROM leases'), '0', 'others read leases meanwhil
 $reader->must('COMMIT');
 is($admin->answer->{state}, '', 'the update ends after that reader');
 
+install('extension', '1.10');
+$admin->must('CREATE TABLE migrated ()');
+$reader->must('BEGIN; TABLE leases');
+$admin->must('BEGIN; ALTER TABLE migrated ADD id integer');
+$job->send('SELECT count(*) FROM migrated');
+eventually($vacuum, "SELECT $admin->{pid} = ANY (pg_blocking_pids($job->{pid}))") or BAIL_OUT('the job does not wait');
+like($admin->send('ALTER EXTENSION lease UPDATE')->answer->{hint}, qr/in a transaction of its own/,
+	'in a migration that blocks a job, the update gives up');
+$admin->must('ROLLBACK');
+is($job->got, '0', 'that job goes on');
+$reader->must('COMMIT');
+
 # From PostgreSQL 18 on, the lease_run_finish of version 1.2 itself reads leases before it locks a view of the runs.
 for my $case ([ 'the job', $job ], [ 'another session', $reader ])
 {
