@@ -105,7 +105,10 @@ missing_for_systems() {
         case $system in
             i386) programs i686-linux-gnu-g++:g++-i686-linux-gnu ;;
             arm64) programs aarch64-linux-gnu-g++:g++-aarch64-linux-gnu qemu-aarch64:qemu-user ;;
-            clang) programs clang++-22:clang-22 ;;
+            clang)
+                programs clang++-22:clang-22
+                [ -d /usr/lib/llvm-19/include/c++ ] || echo libc++-19-dev
+                ;;
             gcc12) programs g++-12 ;;
             macos) python3 -m pip --version >/dev/null 2>&1 || echo python3-pip ;;
         esac
