@@ -11,6 +11,7 @@ use Lease::Clients;
 use Lease::Ctl;
 use Lease::Examples;
 use Lease::Node;
+use Lease::Pooler;
 use Lease::Program;
 use Lease::Session;
 use POSIX ();
@@ -167,6 +168,20 @@ for my $language (clients(qw(php ruby)))
 	paid_once($language, 5);
 	is(sql('SELECT DISTINCT grants FROM leases'), 8, "$language: each caller had its own tenure");
 	is(sql('SELECT DISTINCT state FROM leases'), 'free', "$language: each caller has released its lease");
+}
+
+# Two processes share one server connection, where the names of their prepared statements would collide.
+SKIP:
+{
+	skip 'pgbouncer is not installed', 1 if !Lease::Clients::works('pgbouncer', '--version');
+	my $pooler = Lease::Pooler->start($node, transaction => 1, user => 'shop');
+	local @ENV{qw(PGPORT PGDATABASE)} = ($pooler->port, 'transaction');
+	for my $language (sort keys %commands)
+	{
+		my @addresses = map { serve(@{ $commands{$language} }) } 1, 2;
+		is_deeply([ grep { post("$addresses[$_ % 2]/orders/$_") != 200 } 101 .. 200 ], [], "$language: no request fails behind PgBouncer");
+	}
+	$pooler->stop;
 }
 
 $_->{run}->kill_kill for splice @services;

@@ -1,5 +1,7 @@
 """A web service with a lease for each request. Run it as `service.py PORT`.
 
+It needs `pip install psycopg-pool`.
+
 POST /orders/42 pays an order once. POST /transfers/17/42 moves 1 between two accounts.
 POST /webhooks/ID handles an event once.
 """
@@ -13,7 +15,8 @@ from psycopg_pool import ConnectionPool
 
 from pg_lease import Lease, Leases, NotAcquired
 
-pool = ConnectionPool(open=True)  # uses PGHOST, PGDATABASE and so on
+# The pool uses PGHOST, PGDATABASE and so on. Behind PgBouncer, it must not prepare statements.
+pool = ConnectionPool(open=True, kwargs={"prepare_threshold": None})
 leases = Leases(pool)
 
 
