@@ -196,7 +196,7 @@ is($node->safe_psql('jobs', 'SELECT name FROM leases', extra_params => [ '-U', '
 # Prometheus, as the page sets it up, with the alerts for a leader and a job
 my $config = examples('monitoring/prometheus.yml');
 is($config =~ s/localhost:9187/$url{exporter}/, 1, 'the example names the exporter');
-is($config =~ s{- monitoring/}{- lease_names.yml\n  - $monitoring/}, 1, 'and the rules');
+is($config =~ s{- monitoring/}{- $monitoring/}, 1, 'and the rules');
 append_to_file($node->basedir . '/lease_names.yml', examples('monitoring/lease_names.yml'));
 append_to_file($node->basedir . '/prometheus.yml', "global: {scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms}\n$config");
 my $prometheus = background('prometheus', 'prometheus', '--log.level=warn', "--web.listen-address=$url{prometheus}",
