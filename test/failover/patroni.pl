@@ -129,6 +129,9 @@ my %faults = (
 start_machine($_) for @machines;
 my ($primary, $timeline) = settle(0);
 ask('CREATE EXTENSION lease');
+# A base backup that is still running counts as a follower above, and an early failover would lose the extension.
+my $has_replicated = sub { ask('SELECT count(*) FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_flush_lsn()') eq @machines - 1 };
+Lease::Ctl::wait_for($has_replicated, 120) or die 'the standbys do not get the extension';
 
 # A job ignores TERM. So it works until leasectl kills it, shortly before the lease expires.
 my $job = q{
