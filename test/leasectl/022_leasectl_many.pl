@@ -37,8 +37,9 @@ if ($short == 0)
 	POSIX::_exit(($ended{0} // 0) == $runs ? 0 : 1);
 }
 
-# A long run, which renews its lease all the time.
-my $long = Lease::Ctl::start($node, 'run', 'long', '--ttl', '6s', 'sleep', '600');
+# A long run, which renews its lease all the time. A sanitizer would make it grow, by keeping freed memory and stack frames.
+my $long = Lease::Ctl::start($node, 'run', 'long', '--ttl', '6s', 'sleep', '600',
+	{ ASAN_OPTIONS => 'quarantine_size_mb=0:thread_local_quarantine_size_kb=0:detect_stack_use_after_return=0' });
 my $rss = sub { return slurp_file("/proc/$long->{pid}/status") =~ /VmRSS:\s+(\d+)/ && $1 };
 $node->poll_query_until('postgres', q{SELECT renewed_at > acquired_at FROM leases WHERE name = 'long'});
 my $rss_before = $rss->();
