@@ -2,7 +2,7 @@
 # project that fetches this folder.
 # The minimum is the CMake of Debian 12, which builds the package libpg-lease-dev.
 cmake_minimum_required(VERSION 3.25...4.4)
-project(pg_lease VERSION 1.11.0 LANGUAGES CXX)
+project(pg_lease VERSION 1.12.0 LANGUAGES CXX)
 
 find_package(PostgreSQL REQUIRED)
 find_package(Threads REQUIRED)

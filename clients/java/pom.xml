@@ -5,7 +5,7 @@
 
   <groupId>pg-lease</groupId>
   <artifactId>pg-lease</artifactId>
-  <version>1.11.0</version>
+  <version>1.12.0</version>
   <name>pg-lease</name>
   <description>Distributed leases in PostgreSQL, with renewals and fencing tokens</description>
   <licenses>

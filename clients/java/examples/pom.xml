@@ -8,7 +8,7 @@
     <dependency>
       <groupId>pg-lease</groupId>
       <artifactId>pg-lease</artifactId>
-      <version>1.11.0</version>
+      <version>1.12.0</version>
     </dependency>
     <dependency>
       <groupId>org.postgresql</groupId>
