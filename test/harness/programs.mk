@@ -37,11 +37,11 @@ build/chaos/clock.so build/chaos/stalled_disk.so: build/chaos/%.so: $(TOP)/test/
 	$(CXX) -std=c++23 -O2 -Wall -Wextra $(if $(WERROR),-Werror) -shared -fPIC -o $@ $<
 
 # The times of leasectl, with which those of the libraries are compared
-LEASECTL_SOURCES = $(wildcard $(TOP)/src/leasectl/*/*.?pp)
-LEASECTL_PARTS = $(patsubst $(TOP)/src/%.cpp,build/%.o,$(filter %.cpp,$(LEASECTL_SOURCES)))
+LEASECTL_SOURCES = $(wildcard $(TOP)/clients/leasectl/*/*.?pp)
+LEASECTL_PARTS = $(patsubst $(TOP)/clients/%.cpp,build/%.o,$(filter %.cpp,$(LEASECTL_SOURCES)))
 build/clients/leasectl: $(TOP)/clients/conformance/leasectl.cpp $(LEASECTL_SOURCES) | leasectl
 	@$(MKDIR_P) $(@D)
 	$(CXX) -std=c++23 -Wall -Wextra $(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage) $(LEASECTL_SANITIZE:%=-fsanitize=%) \
-		-I$(TOP)/src -I$(includedir) -o $@ $< $(LEASECTL_PARTS) -L$(libdir) -lpq -pthread
+		-I$(TOP)/clients -I$(includedir) -o $@ $< $(LEASECTL_PARTS) -L$(libdir) -lpq -pthread
 
 include $(TOP)/bench/peers/peers.mk

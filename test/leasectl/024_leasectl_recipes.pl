@@ -128,7 +128,7 @@ for my $file (qw(by-hand.sh nightly-report.cron catch-up.cron nightly-report.ser
 sub complete
 {
 	my (@words) = @_;
-	my $file = "$FindBin::Bin/../../src/leasectl/completion.bash";
+	my $file = "$FindBin::Bin/../../clients/leasectl/completion.bash";
 	my $n = $#words;
 	my $out = '';
 	IPC::Run::run([ 'bash', '-c', 'source "$1"; shift; COMP_CWORD=$1; shift; COMP_WORDS=("$@"); _leasectl; printf "%s\n" "${COMPREPLY[@]}"',

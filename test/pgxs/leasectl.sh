@@ -35,7 +35,7 @@ ok 'it has one if PGXS has one' loads_own_libpq
 # timers_with FLAG NUMBER: after a build with this flag, the object for Linux needs so many calls that create a timer.
 timers_with() {
     local object=$PWD/build/leasectl/os/system_linux.o
-    make -f src/leasectl/leasectl.mk "$1" "$object" && [ "$(nm "$object" | grep -c timerfd_create)" = "$2" ]
+    make -f clients/leasectl/leasectl.mk "$1" "$object" && [ "$(nm "$object" | grep -c timerfd_create)" = "$2" ]
 }
 ok 'LEASECTL_PORTABLE=1 leaves the calls of Linux out' timers_with LEASECTL_PORTABLE=1 0
 ok 'without the flag they are built again' timers_with LEASECTL_PORTABLE= 1

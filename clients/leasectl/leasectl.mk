@@ -9,7 +9,7 @@
 # Linux and portable ones (os/system.hpp). LEASECTL_PORTABLE=1 chooses the portable ones on Linux, too.
 
 PG_CONFIG ?= pg_config
-TOP := $(patsubst %/src/leasectl/,%,$(dir $(realpath $(lastword $(MAKEFILE_LIST)))))
+TOP := $(patsubst %/clients/leasectl/,%,$(dir $(realpath $(lastword $(MAKEFILE_LIST)))))
 # A build in the tree has relative paths, so that it stays current if the tree moves.
 TOP := $(patsubst $(CURDIR),.,$(TOP))
 OUT := $(CURDIR)/build/leasectl
@@ -30,15 +30,15 @@ CXXFLAGS ?= -O2 -g
 FLAGS := $(CXXFLAGS) -std=c++23 -Wall -Wextra -pthread \
 	$(if $(WERROR),-Werror) $(if $(COVERAGE),--coverage -fprofile-update=atomic) \
 	$(LEASECTL_SANITIZE:%=-fno-sanitize-recover=all -fsanitize=% -fno-sanitize=vptr)
-DEFINES := $(CPPFLAGS) -I$(TOP)/src -I$(includedir) $(if $(LEASECTL_PORTABLE),-DLEASECTL_PORTABLE)
+DEFINES := $(CPPFLAGS) -I$(TOP)/clients -I$(includedir) $(if $(LEASECTL_PORTABLE),-DLEASECTL_PORTABLE)
 # leasectl finds the server's libpq by an rpath, as psql does, unless the server was built without one, as in Debian.
 # A server that meson has built tells that only through PGXS, which a machine with only libpq lacks.
 WITHOUT_RPATH := $(or $(findstring --disable-rpath,$(shell $(PG_CONFIG) --configure)),$(shell \
 	grep -s '^enable_rpath.*no' '$(dir $(shell $(PG_CONFIG) --pgxs))../Makefile.global'))
 RPATH := -Wl,-rpath,$(libdir)
 LINK_FLAGS := $(LDFLAGS) -L$(libdir) $(if $(WITHOUT_RPATH),,$(RPATH)) -lpq
-SOURCES := $(wildcard $(TOP)/src/leasectl/*.cpp $(TOP)/src/leasectl/*/*.cpp)
-OBJECTS := $(SOURCES:$(TOP)/src/leasectl/%.cpp=$(OUT)/%.o)
+SOURCES := $(wildcard $(TOP)/clients/leasectl/*.cpp $(TOP)/clients/leasectl/*/*.cpp)
+OBJECTS := $(SOURCES:$(TOP)/clients/leasectl/%.cpp=$(OUT)/%.o)
 FILES := $(OUT)/leasectl $(if $(SCDOC),$(OUT)/leasectl.1)
 
 .SUFFIXES:
@@ -49,7 +49,7 @@ leasectl: $(FILES)
 
 $(OUT)/leasectl: $(OBJECTS) $(OUT)/.link-flags
 	$(CXX) $(FLAGS) -o $@ $(OBJECTS) $(if $(COVERAGE),$(TOP)/test/coverage/flush.cpp) $(LINK_FLAGS)
-$(OBJECTS): $(OUT)/%.o: $(TOP)/src/leasectl/%.cpp $(OUT)/.flags
+$(OBJECTS): $(OUT)/%.o: $(TOP)/clients/leasectl/%.cpp $(OUT)/.flags
 	@mkdir -p $(@D)
 	$(CXX) $(FLAGS) $(DEFINES) $(SAY_VERSION) -MMD -MP -MT '$$(OUT)/$*.o' -c -o $@ $<
 $(OUT)/main.o: SAY_VERSION = -DLEASE_VERSION='"$(VERSION)"'
@@ -76,7 +76,7 @@ $(OUT)/.flags $(OUT)/.link-flags: FORCE
 install-leasectl: $(FILES)
 	mkdir -p '$(DESTDIR)$(bindir)' '$(DESTDIR)$(completionsdir)' '$(DESTDIR)$(mandir)/man1'
 	install -m 755 $(OUT)/leasectl '$(DESTDIR)$(bindir)/leasectl'
-	install -m 644 $(TOP)/src/leasectl/completion.bash '$(DESTDIR)$(completionsdir)/leasectl'
+	install -m 644 $(TOP)/clients/leasectl/completion.bash '$(DESTDIR)$(completionsdir)/leasectl'
 ifneq ($(SCDOC),)
 	install -m 644 $(OUT)/leasectl.1 '$(DESTDIR)$(mandir)/man1/leasectl.1'
 else

@@ -2,7 +2,7 @@
 // clients/statements.sql.
 #pragma once
 
-#include "../../../clients/cpp/src/sql.hpp"
+#include "cpp/src/sql.hpp"
 
 namespace leasectl {
 
