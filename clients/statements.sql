@@ -11,7 +11,7 @@
 -- write keywords in upper case and spaces around operators. Qualified operators all have the same precedence, so use
 -- parentheses. test/server/basic/080_statements.pl checks the result.
 --
--- Everything here must also work with version 1.3 of the extension and of the hosted script.
+-- Everything here, except schedules, must also work with version 1.3 of the extension and of the hosted script.
 
 
 -- === A new connection ===
@@ -46,7 +46,8 @@ VALUES ('lease_token', 'text, text', 'lease'),
        ('lease_acquire', 'text, text, interval, interval, bigint', NULL),
        ('lease_acquire_all', 'text[], text, interval, interval, bigint[]', NULL),
        ('lease_poll', 'text, text, interval, bigint', NULL),
-       ('lease_poll_all', 'text[], text, interval', NULL)
+       ('lease_poll_all', 'text[], text, interval', NULL),
+       ('dist_lock_schedule', 'text, interval, text, interval, integer, interval, interval, text, text', NULL)
 
 -- part: privileges
 -- Has a row for each of those routines that exists in schema n. GRANT needs the arguments only if a name is overloaded.
@@ -58,12 +59,14 @@ SELECT r.name, r.need, p.is_allowed,
                   FROM pg_proc WHERE pronamespace = n.oid AND proname = r.name::name) AS p
  WHERE p.is_allowed IS NOT NULL
 
--- part: may_release_async
--- The first condition rules out a hosted script that is installed next to the extension.
+-- part: is_hosted
+-- Tests schema n, because a hosted script can be installed next to the extension.
 EXISTS (SELECT FROM pg_proc WHERE proname = 'lease_release' AND pronamespace = n.oid AND <is_of_hosted_script>)
-AND EXISTS (SELECT FROM pg_proc WHERE proname = 'release_async'
-               AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = 'lease_internal')
-               AND has_schema_privilege(pronamespace, 'USAGE') AND has_function_privilege(oid, 'EXECUTE'))
+
+-- part: may_release_async
+EXISTS (SELECT FROM pg_proc WHERE proname = 'release_async'
+           AND pronamespace = (SELECT oid FROM pg_namespace WHERE nspname = 'lease_internal')
+           AND has_schema_privilege(pronamespace, 'USAGE') AND has_function_privilege(oid, 'EXECUTE'))
 
 -- part: lacks
 'the role lacks privileges: run GRANT EXECUTE ON FUNCTION '
@@ -72,6 +75,9 @@ AND EXISTS (SELECT FROM pg_proc WHERE proname = 'release_async'
 -- Returns one row. If it has a `problem`, the connection fails with that message and SQLSTATE 42704. A `refusal` fails
 -- each acquisition with 42501, and a `run_refusal` only that of a run. Nothing else is refused, so that a running job
 -- keeps its lease for as long as its renewals work.
+--
+-- With `prefers_polling`, waiters poll as they do behind a pooler, because the hosted script would grant the lease to a
+-- blocked waiter whose client has vanished. Before version 1.12, it could refuse a polling list for no reason.
 SELECT CASE WHEN n.oid IS NULL THEN 'lease is not installed in this database:
                 run CREATE EXTENSION lease, or lease-hosted-plain.sql on managed PostgreSQL'
             WHEN f.is_supported IS NOT TRUE THEN 'the database needs lease 1.3 or later:
@@ -80,11 +86,13 @@ SELECT CASE WHEN n.oid IS NULL THEN 'lease is not installed in this database:
        <lacks> || f.denied_for_lease || format(' TO %I;', CURRENT_USER) AS refusal,
        <lacks> || f.denied_for_run || format(' TO %I;', CURRENT_USER) AS run_refusal,
        f.allowed @> '{lease_try_each, lease_release_each}' AS may_batch,
-       <may_release_async> AS may_release_async,
+       f.is_hosted AND <may_release_async> AS may_release_async,
        f.allowed @> '{lease_poll, lease_try, lease_acquire}' AS may_poll_one,
-       f.allowed @> '{lease_poll_all, lease_try, lease_acquire_all}' AS may_poll_all
+       f.allowed @> '{lease_poll_all, lease_try, lease_acquire_all}' AS may_poll_all,
+       f.is_hosted AND f.is_since_1_12 AS prefers_polling
   FROM (SELECT) AS one_row LEFT JOIN pg_namespace AS n ON n.oid = <installation>,
        LATERAL (SELECT bool_or(name = 'lease_try_each') AS is_supported,
+                       bool_or(name = 'dist_lock_schedule') IS TRUE AS is_since_1_12, <is_hosted> AS is_hosted,
                        string_agg(for_grant, ', ') FILTER (WHERE NOT is_allowed AND need = 'lease') AS denied_for_lease,
                        string_agg(for_grant, ', ') FILTER (WHERE NOT is_allowed AND need IS NOT NULL) AS denied_for_run,
                        COALESCE(array_agg(name) FILTER (WHERE is_allowed), '{}') AS allowed
@@ -141,6 +149,12 @@ SELECT <recovery>, @.lease_try_all(:names, :owner, :ttl)
 -- name: recovery_left()
 -- Has the response of a refused attempt, for a role that may wait but not try.
 SELECT <recovery>, NULL
+
+-- name: is_taken(names text[], owner text)
+-- Explains a refusal that follows an attempt without a response, which may itself be in the way. Returns true if another
+-- owner visibly holds one of the leases, or one is cooling. Otherwise the call fails as in an outage.
+/*NO LOAD BALANCE*/ SELECT EXISTS (SELECT FROM @.leases AS l WHERE l.name = ANY (:names)
+                                      AND (l.state = 'cooling' OR l.state = 'held' AND (l.owner = :owner) IS NOT TRUE))
 
 -- name: wait_one(name text, owner text, ttl interval, wait interval)
 -- Returns the token, or NULL. The owner comes first, because cancel_wait looks for it in a text that can be truncated.
@@ -299,6 +313,21 @@ SELECT @.lease_run_due(:name, :key, :attempts) AND COALESCE(
 -- Makes the rest of the transaction fail with 55P03 instead of waiting for a lock. A timeout of 0 would mean forever.
 -- Libraries add it only to rare statements, because RDS Proxy pins a connection that calls set_config.
 set_config('lock_timeout', '10ms', true) IS NOT NULL
+
+
+-- === Schedules ===
+-- sql/runs/schedule.sql makes all decisions. Before version 1.12, these statements fail with 42883.
+
+-- name: schedule_next(name text, every interval, zone text, start interval, attempts integer, retry_after interval, within interval, open_key text)
+-- The loop logs `warning` unless the last response had the same one. If the job is due, it then runs it for `key`, and
+-- otherwise sleeps for `seconds`. It passes `open_key` back in its next call, and NULL in its first.
+SELECT s.due, s.key, s.seconds, s.warning, s.open_key
+  FROM @.dist_lock_schedule(:name, :every, :zone, :start, :attempts, :retry_after, :within, NULL::text, :open_key) AS s
+
+-- name: schedule_start(name text, every interval, zone text, start interval, attempts integer, key text, owner text, retry_after interval, within interval)
+-- Replaces run_start. It decides again under the lease, because another process may have failed since schedule_next.
+SELECT CASE WHEN s.due THEN @.lease_run_start_per(:name, :owner, :every, :zone, :start, :attempts, :key) END
+  FROM @.dist_lock_schedule(:name, :every, :zone, :start, :attempts, :retry_after, :within, :owner, :key) AS s
 
 
 -- === For the tests of applications ===
