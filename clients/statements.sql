@@ -386,5 +386,5 @@ SELECT CASE WHEN NOT pg_is_in_recovery() THEN ARRAY(
 -- Serves a delayed ShedLock task, which has no run. The last column has the seconds since the lease was last acquired or
 -- released, and is negative while it is cooling.
 SELECT state, grants, takeovers, date_part('epoch', clock_timestamp())
-       - date_part('epoch', GREATEST(acquired_at, CASE WHEN state = ANY ('{cooling,free}') THEN expiry END, '-infinity'))
+       - date_part('epoch', GREATEST(acquired_at, CASE WHEN state = ANY ('{cooling,free}') THEN expiry END, '-infinity')) AS unchanged_seconds
   FROM @.leases WHERE name = :name

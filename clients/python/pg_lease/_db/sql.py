@@ -150,4 +150,4 @@ BACKEND_PID = "SELECT pg_catalog.pg_backend_pid()"
 CHECK_EACH = "SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN ARRAY( SELECT (@.lease_token(t.name, t.owner) OPERATOR(pg_catalog.=) t.token) IS TRUE FROM UNNEST(%(names)s::pg_catalog.text[], %(owners)s::pg_catalog.text[], %(tokens)s::bigint[]) AS t (name, owner, token)) END"
 
 # lease_history(name text)
-LEASE_HISTORY = "SELECT state, grants, takeovers, pg_catalog.date_part('epoch', pg_catalog.clock_timestamp()) OPERATOR(pg_catalog.-) pg_catalog.date_part('epoch', GREATEST(acquired_at, CASE WHEN state OPERATOR(pg_catalog.=) ANY ('{cooling,free}') THEN expiry END, '-infinity')) FROM @.leases WHERE name OPERATOR(pg_catalog.=) %(name)s"
+LEASE_HISTORY = "SELECT state, grants, takeovers, pg_catalog.date_part('epoch', pg_catalog.clock_timestamp()) OPERATOR(pg_catalog.-) pg_catalog.date_part('epoch', GREATEST(acquired_at, CASE WHEN state OPERATOR(pg_catalog.=) ANY ('{cooling,free}') THEN expiry END, '-infinity')) AS unchanged_seconds FROM @.leases WHERE name OPERATOR(pg_catalog.=) %(name)s"

@@ -152,7 +152,7 @@ BACKEND_PID("SELECT pg_catalog.pg_backend_pid()"),
 CHECK_EACH("SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN ARRAY( SELECT (@.lease_token(t.name, t.owner) OPERATOR(pg_catalog.=) t.token) IS TRUE FROM UNNEST(?::pg_catalog.text[], ?::pg_catalog.text[], ?::bigint[]) AS t (name, owner, token)) END", 0, 1, 2),
 
 // lease_history(name text)
-LEASE_HISTORY("SELECT state, grants, takeovers, pg_catalog.date_part('epoch', pg_catalog.clock_timestamp()) OPERATOR(pg_catalog.-) pg_catalog.date_part('epoch', GREATEST(acquired_at, CASE WHEN state OPERATOR(pg_catalog.=) ANY ('{cooling,free}') THEN expiry END, '-infinity')) FROM @.leases WHERE name OPERATOR(pg_catalog.=) ?::pg_catalog.text", 0),
+LEASE_HISTORY("SELECT state, grants, takeovers, pg_catalog.date_part('epoch', pg_catalog.clock_timestamp()) OPERATOR(pg_catalog.-) pg_catalog.date_part('epoch', GREATEST(acquired_at, CASE WHEN state OPERATOR(pg_catalog.=) ANY ('{cooling,free}') THEN expiry END, '-infinity')) AS unchanged_seconds FROM @.leases WHERE name OPERATOR(pg_catalog.=) ?::pg_catalog.text", 0),
 
 ;
 
