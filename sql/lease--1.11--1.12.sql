@@ -1,2 +1,166 @@
 -- Updates lease from 1.11 to 1.12.
 \echo Use "ALTER EXTENSION lease UPDATE TO '1.12'" to load this file. \quit
+
+CREATE FUNCTION dist_lock_schedule(
+    name text, every interval, zone text, start interval, attempts integer, retry_after interval, within interval,
+    owner text, INOUT open_key text, OUT key text, OUT due boolean, OUT seconds double precision, OUT warning text)
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+DECLARE
+    now CONSTANT pg_catalog.timestamptz := clock_timestamp();
+    key_format CONSTANT pg_catalog.text := 'YYYY-MM-DD"T"HH24:MI:SS';
+    pause CONSTANT interval := COALESCE(retry_after, LEAST(every / 10, within / 10, '5 min'));
+    -- lease_period() changes the key this early, for machines whose clock is ahead. A schedule has only the server's.
+    lead CONSTANT interval := LEAST(every / 4, '30 s');
+    is_news boolean;          -- the caller does not know the outcome of the current key
+    sleep interval := '55 s'; -- nothing announces lease_run_forget(), a suspend or a changed clock
+    delay_reason pg_catalog.text;
+    skip_reason pg_catalog.text;
+    skipped pg_catalog.record;
+    period pg_catalog.record;
+    run pg_catalog.record;
+    lease pg_catalog.record;
+BEGIN
+    PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+       FROM pg_extension WHERE extname = 'lease';
+    IF within <= '0' THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'within must be positive';
+    ELSIF retry_after < '0' THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'retry_after must not be negative';
+    ELSIF retry_after >= LEAST(within, every) AND attempts > 1 THEN
+        RAISE invalid_parameter_value USING
+            MESSAGE = 'retry_after must be less than the period and within, or no retry could start';
+    END IF;
+    key := CASE WHEN owner IS NULL THEN lease_period(every, zone, start, now - lead) ELSE open_key END;
+    due := false;
+
+    -- Report earlier periods that have ended without a success. The caller then asks again immediately.
+    IF open_key < key COLLATE "C" THEN
+        SELECT min(p.key) AS key, count(*) AS count INTO skipped
+          FROM (SELECT to_char(generate_series(open_key::timestamp, key::timestamp - every, every), key_format) COLLATE "C"
+                 LIMIT 1000) AS p (key)
+         WHERE (SELECT bool_or(r.state IN ('succeeded', 'running')) FROM lease_runs AS r
+                 WHERE r.name = name COLLATE "C" AND r.key = p.key) IS NOT TRUE;
+        IF skipped.count > 0 THEN
+            period := dist_lock_period_of(skipped.key, every, zone, start);
+            SELECT r.key, r.state, r.finished_at INTO run FROM lease_runs AS r
+             WHERE r.name = ANY (ARRAY[name COLLATE "C"]) AND r.started_at < period.period_end
+             ORDER BY r.name DESC, r.started_at DESC LIMIT 1;
+            warning := pg_catalog.format('key "%s" of lease "%s" is skipped, because %s%s', skipped.key, name,
+                CASE WHEN run.key = skipped.key THEN 'its period has ended without a successful attempt'
+                     WHEN run.state = 'running' OR run.finished_at >= period.period_end
+                     THEN pg_catalog.format('the run of key "%s" has outlasted its period', run.key)
+                     ELSE 'the lease or the server was unavailable until its period ended' END,
+                CASE WHEN skipped.count > 1 THEN pg_catalog.format('; later keys that are skipped: %s%s', skipped.count - 1,
+                                                                   CASE skipped.count WHEN 1000 THEN ' or more' END) END);
+            open_key := key;
+            seconds := 0;
+            RETURN;
+        END IF;
+    END IF;
+
+    -- This call validates the name and the attempts, and knows of more reasons to warn. It also writes them to the server's
+    -- log, so it is left out once the caller knows the outcome.
+    is_news := (open_key > key COLLATE "C") IS NOT TRUE;
+    IF is_news THEN
+        warning := (dist_lock_check_run(name, NULL::interval, NULL::text, NULL::interval, attempts, key)).warning;
+    END IF;
+    period := dist_lock_period_of(key, every, zone, start);
+    SELECT r.attempt, r.token, r.state, r.period, now - COALESCE(r.finished_at, r.started_at) AS age INTO run
+      FROM lease_runs AS r
+     WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" ORDER BY r.succeeded IS TRUE DESC, r.attempt DESC LIMIT 1;
+    SELECT l.state, l.acquired_at, l.expiry INTO lease FROM leases AS l WHERE l.name = name COLLATE "C";
+
+    -- The first case that applies decides.
+    IF run.period <> every OR date_trunc('month', run.period) <> date_trunc('month', every) THEN
+        skip_reason := pg_catalog.format('it was recorded with a period of %s', run.period);
+    ELSIF run.state = 'running' THEN
+        due := owner IS NOT NULL; -- the holder repeats a start whose response was lost
+        sleep := LEAST(sleep, LEAST(lease.expiry, period.period_end) - now, GREATEST(pause, '1 s'));
+    ELSIF run.state = 'succeeded' THEN
+        NULL;
+    ELSIF run.attempt >= attempts THEN
+        skip_reason := 'it has no attempts left';
+    ELSIF now < period.period_start THEN -- summer time has skipped that time of day
+        sleep := LEAST(sleep, period.period_start - now);
+    ELSIF now - period.period_start >= LEAST(within, period.period_end - period.period_start) THEN
+        skip_reason := 'the time that the option within allows has passed';
+    ELSIF run.age < pause THEN
+        sleep := LEAST(sleep, pause - run.age);
+    ELSIF owner IS NOT NULL THEN
+        due := true;
+    ELSIF lease.state = 'cooling' THEN
+        delay_reason := 'the lease is paused by keep';
+        sleep := LEAST(sleep, LEAST(lease.expiry, period.period_end) - now);
+    ELSIF lease.state = 'held' THEN
+        -- A holder that has only just acquired the lease is usually a peer, which is about to start the run.
+        IF lease.acquired_at < GREATEST(period.period_start, now - interval '10 s') THEN
+            delay_reason := 'the lease is still held';
+        END IF;
+        sleep := LEAST(sleep, LEAST(lease.expiry, period.period_end) - now, GREATEST(pause, '1 s'),
+                       GREATEST(now - lease.acquired_at, '0.1 s'));
+    ELSIF lease_recovery_end() IS NOT NULL THEN
+        delay_reason := 'the server is recovering from a failover or crash';
+        sleep := LEAST('10 s', COALESCE(lease_recovery_end(), now) - now); -- an operator can shorten that time
+    ELSE
+        due := true;
+    END IF;
+
+    IF delay_reason IS NOT NULL THEN
+        warning := pg_catalog.format('key "%s" of lease "%s" is delayed, because %s', key, name, delay_reason);
+    ELSIF skip_reason IS NOT NULL AND is_news AND warning IS NULL THEN
+        warning := pg_catalog.format('key "%s" of lease "%s" is skipped, because %s', key, name, skip_reason);
+    END IF;
+    open_key := CASE WHEN skip_reason IS NOT NULL OR run.state = 'succeeded'
+                     THEN to_char(key::timestamp + every, key_format) ELSE key END;
+    seconds := date_part('epoch', GREATEST(LEAST(sleep, period.period_end - now), '0'));
+END $$;
+COMMENT ON FUNCTION dist_lock_schedule(text, interval, text, interval, integer, interval, interval, text, text) IS
+'Internal. Tells a library whether a scheduled job is due, or else how long to sleep.';
+
+-- Rights. This part comes last.
+SET LOCAL search_path = pg_catalog, pg_temp;
+
+-- An update opens nothing that an administrator has closed. So each new routine gets the rights of an old one, its model.
+DO LANGUAGE plpgsql $$
+DECLARE
+    heir record;
+    command text;
+BEGIN
+    FOR heir IN
+        WITH member AS (
+            SELECT p.oid::regprocedure, p.proname, p.proowner, COALESCE(p.proacl, acldefault('f', p.proowner)) AS acl
+              FROM pg_extension AS e JOIN pg_depend AS d ON (d.refclassid, d.refobjid, d.deptype) = (e.tableoid, e.oid, 'e')
+                   JOIN pg_proc AS p ON (p.tableoid, p.oid) = (d.classid, d.objid)
+             WHERE e.extname = 'lease')
+        SELECT n.*, m.oid AS model, m.acl AS model_acl
+          FROM (VALUES ('dist_lock_schedule', 'lease_run_check')) AS v (name, model)
+               JOIN member AS n ON n.proname = v.name JOIN member AS m ON m.proname = v.model
+    LOOP
+        FOR command IN
+            SELECT format('REVOKE ALL ON ROUTINE %s FROM %s', heir.oid, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+              FROM aclexplode(heir.acl)
+             WHERE grantee <> heir.proowner AND grantee NOT IN (SELECT grantee FROM aclexplode(heir.model_acl))
+            UNION ALL
+            SELECT format('GRANT EXECUTE ON ROUTINE %s TO %s %s', heir.oid, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
+                          CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END)
+              FROM aclexplode(heir.model_acl)
+             WHERE grantee <> heir.proowner AND (is_grantable OR grantee NOT IN (SELECT grantee FROM aclexplode(heir.acl)))
+        LOOP
+            EXECUTE command;
+        END LOOP;
+
+        -- These commands have recorded the administrator's rights as initial privileges. pg_dump would omit them, and
+        -- pg_upgrade would fail after DROP ROLE. So the routine also takes those that a script has given to its model.
+        -- No SQL command sets them alone. Since PostgreSQL 17, pg_shdepend lists their roles.
+        DELETE FROM pg_init_privs WHERE (classoid, objoid) = ('pg_proc'::regclass, heir.oid);
+        INSERT INTO pg_init_privs
+        SELECT heir.oid, 'pg_proc'::regclass, 0, 'e', array_agg(item) FROM pg_init_privs, unnest(initprivs) AS item
+         WHERE (classoid, objoid) = ('pg_proc'::regclass, heir.model)
+           AND EXISTS (SELECT FROM aclexplode(ARRAY[item]) WHERE grantee IN (0, grantor))
+        HAVING count(*) > 0;
+        DELETE FROM pg_shdepend AS s USING pg_database AS b
+         WHERE (s.dbid, s.classid, s.objid, s.deptype) = (b.oid, 'pg_proc'::regclass, heir.oid, 'i')
+           AND b.datname = current_database() AND s.refobjid <> heir.proowner;
+    END LOOP;
+END $$;

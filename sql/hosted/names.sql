@@ -74,6 +74,8 @@ LANGUAGE sql IMMUTABLE AS $$
            ('dist_lock_purge_leases', 'EXECUTE', 'lease_purge_all', '{text[], interval}'),
            ('lease_purge_prefix', 'EXECUTE', 'lease_purge_all', '{interval, text, boolean, bigint, bigint}'),
            ('lease_run_check', 'EXECUTE', 'lease_run_due', '{text, interval, text, interval, integer, text}'),
+           ('dist_lock_schedule', 'EXECUTE', 'lease_run_check',
+            '{text, interval, text, interval, integer, interval, interval, text, text}'),
            ('lease_run_start_per', 'EXECUTE', 'lease_run_start',
             '{text, text, interval, text, interval, integer, text}'),
            ('lease_try_once_per', 'EXECUTE', 'lease_try_once',
