@@ -6,7 +6,7 @@ Invariant: a call ends exactly once, and if it ends before it was sent, it is ne
 import math
 import threading
 from collections.abc import Callable
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from . import _timeouts as timeouts
 from ._clock import Latch, clock
@@ -20,9 +20,9 @@ from ._timeouts import Timing
 # - holding: The lease can expire, so it goes to the front, and connecting times out sooner.
 # - deferred: Like holding, but it has met a lock, so it joins the end and stalls no other call.
 Stage = Literal["acquiring", "holding", "deferred"]
-SessionJob = Callable[[Session], str | None]
 # A waiter that does not block sends polls, which keep its place, or else retries, which keep none.
 ItemKind = Literal["attempt", "retry", "poll", "release"]
+type AnyCall = Call[Any]
 
 
 class BatchItem(NamedTuple):
@@ -34,18 +34,17 @@ class BatchItem(NamedTuple):
     kind: ItemKind
 
 
-class Call(Step):
+class Call[T = str | None](Step):
     """A job that is waiting for a connection or running on one.
 
-    `yield from call` returns the result, which is None for false, or raises the error. The sending
-    thread and any thread that aborts the call race to end it, so `_lock` protects `_session`,
-    `_is_over` and the outcome.
+    `yield from call` returns the result, or raises the error. The sending thread and any thread
+    that aborts the call race to end it, so `_lock` protects `_session`, `_is_over` and the outcome.
     """
 
     def __init__(
         self,
-        send: Callable[[Call, bool], object],
-        job: SessionJob,
+        send: Callable[[AnyCall, bool], object],
+        job: Callable[[Session], T],
         timing: Timing,
         queue_timeout: float = math.inf,
         item: BatchItem | None = None,
@@ -70,7 +69,7 @@ class Call(Step):
         self.completion: Latch | None = None
         # This process began to release the lease while this attempt for it was being sent.
         self.has_overtaken_release = False
-        self.result: str | None = None
+        self.result: T | None = None
         self.error: Exception | None = None
         self._send = send
         self._job = job
@@ -78,7 +77,7 @@ class Call(Step):
         self._session: Session | None = None  # This is set only while the job runs alone.
         self._is_over = False
 
-    def __iter__(self) -> Steps[str | None]:
+    def __iter__(self) -> Steps[T | None]:
         yield self
         if self.error:
             raise self.error
@@ -124,7 +123,7 @@ class Call(Step):
             with self._lock:
                 self._session, self._is_over = None, True
 
-    def note(self, result: str | None, error: Exception | None = None) -> None:
+    def note(self, result: T | None, error: Exception | None = None) -> None:
         """Stores the call's outcome from a batch. The sender then sets the latch."""
         with self._lock:
             if not self._is_over:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 from uuid import UUID
 
-from ._calls import Call
+from ._calls import AnyCall
 from ._clock import Job, Latch, clock
 from ._db.fence import FencedTransaction
 from ._db.statements import ONE, SEVERAL, Statements, elements
@@ -79,7 +79,7 @@ class Tenure:
     is_handed_over: bool = False
     may_hold: bool = False  # The server may have a lease for this owner.
     place: Place | None = None  # The server may have a place for this owner.
-    in_doubt: list[Call] = field(default_factory=list)  # These attempts may still be granted.
+    in_doubt: list[AnyCall] = field(default_factory=list)  # These attempts may still be granted.
     releases_started: int = 0  # A signal can cause more than one release.
     release_is_running: bool = False  # A release has started, and will finish without its caller.
     loss_reason: str = ""  # This is empty unless the lease was lost, in whatever state.
@@ -166,7 +166,7 @@ class Tenure:
             self.lose(reason, is_by_outage=True)
         return bool(self.loss_reason)
 
-    def begin_attempt(self, call: Call) -> None:
+    def begin_attempt(self, call: AnyCall) -> None:
         """Must be called before any statement that can grant the lease."""
         self.may_hold = True
         self.parameters["token" if self.is_single else "tokens"] = None

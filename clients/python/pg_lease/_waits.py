@@ -3,7 +3,8 @@
 Invariant: callers that wait for the same names form a queue, and only the first of them contacts
 the server. The oldest queues each get a connection, and the others poll. Unless the application or
 its pool sets a limit, four queues get one, and more while the server has spare slots. Behind a
-pooler, waiters that can keep a place ask for a connection only if the application has set a limit.
+pooler and on the hosted script, waiters that can keep a place ask for a connection only if the
+application has set a limit.
 """
 
 import math
@@ -12,7 +13,7 @@ from functools import partial
 from itertools import islice
 
 from . import _timeouts as timeouts
-from ._calls import Call
+from ._calls import AnyCall
 from ._clock import Latch, clock
 from ._db.connections import Connections
 from ._db.session import Session
@@ -113,11 +114,11 @@ class Waits:
             with self._lock:
                 self._limit, self._is_server_full = max(self._limit, count + 1), False
 
-    def send(self, call: Call, may_block: bool) -> None:
+    def send(self, call: AnyCall, may_block: bool) -> None:
         """Runs a wait in a worker, because a signal could not interrupt psycopg2 in this thread."""
         self._process.threads.submit(partial(self._execute, call))
 
-    def _execute(self, call: Call) -> None:
+    def _execute(self, call: AnyCall) -> None:
         until = call.since + call.queue_timeout
         try:
             session = self._connections.check_out("wait", call.connect_timeout, until)
@@ -136,7 +137,7 @@ class Waits:
         call.set()
         completion.set()
 
-    def _adapt(self, session: Session, call: Call) -> None:
+    def _adapt(self, session: Session, call: AnyCall) -> None:
         """Raises the limit by one if the server has spare slots, and lowers it by one otherwise."""
         count = self._connections.count_waits()
         if not self._adapts or count < _MIN_WAITS:
