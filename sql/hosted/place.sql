@@ -157,6 +157,21 @@ BEGIN
     END IF;
 END $$;
 
+-- Returns true if nothing but its waiters is in the way of a new tenure. It keeps no lock.
+CREATE OR REPLACE FUNCTION lease_internal.is_only_awaited(lease_name text) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    is_lockable boolean;
+BEGIN
+    IF (find_row(lease_name)).expiry > clock_timestamp() OR NOT is_awaited(lease_name, NULL) THEN
+        RETURN false;
+    END IF;
+    is_lockable := lock_available(ARRAY[lease_name]) IS NULL;
+    RAISE SQLSTATE 'LUNDO';
+EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+    RETURN is_lockable;
+END $$;
+
 CREATE OR REPLACE FUNCTION lease_poll_all(names text[], owner text, ttl interval, OUT tokens bigint[],
                                           OUT "position" integer)
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
@@ -174,7 +189,7 @@ BEGIN
     SELECT * INTO tokens, obstacle FROM attempt_all(lease_names, claimant, duration, false, own.ticket);
     -- If the leases are available but have waiters, lists that wait at different ones yield to each other. They would
     -- swap places forever, so a list only moves towards the first name then.
-    IF own.name < obstacle AND ((find_row(obstacle)).expiry > clock_timestamp()) IS NOT TRUE THEN
+    IF (CASE WHEN own.name < obstacle THEN is_only_awaited(obstacle) END) THEN
         obstacle := own.name;
     ELSIF own.name IS DISTINCT FROM obstacle THEN
         PERFORM leave_places(lease_names, claimant);

@@ -123,6 +123,29 @@ my %cases = (
 		release('late', $_) for $name, "$name 2";
 		is(queue(), '', 'no place is left');
 	},
+	'a list leaves a free lease alone while a transaction has locked the other' => sub {
+		my $table = $form eq 'hosted' ? 'lease_internal.lease_row' : 'dist_lock';
+		my %locks = (
+			'an uncommitted acquisition' => [ session(), "SELECT lease_try('$name 2', 'other', '1 h')" ],
+			'a row lock' => [ session($node->safe_psql($form, 'SELECT current_user')), "SELECT FROM $table WHERE name = '$name 2' FOR UPDATE" ]);
+		hold("$name 2");
+		release('holder', "$name 2");
+		for my $lock (sort keys %locks)
+		{
+			for my $waiters (0, 1)
+			{
+				my ($locker, $statement) = @{ $locks{$lock} };
+				poll_all('list');
+				$locker->must("BEGIN; $statement");
+				$app->must("SELECT lease_poll('$name 2', 'a', '1 h')") if $waiters;
+				release('holder');
+				is(poll_all('list'), 1 + $waiters, "$lock, $waiters waiting: the list moves on");
+				is(try_as('holder'), 't', 'and the free lease is granted');
+				release($_, "$name 2") for qw(list a);
+				$locker->must('ROLLBACK');
+			}
+		}
+	},
 	'lists that wait at different leases do not swap places forever' => sub {
 		hold("$name 2");
 		poll_all($_) for qw(a b c);
