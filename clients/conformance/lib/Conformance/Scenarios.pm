@@ -17,7 +17,7 @@ use Module::Load;
 sub all
 {
 	my %all;
-	for my $subject ('Conformance::Random', map { "Conformance::Scenarios::$_" } qw(Batches Connections Crowds Endings Failovers Flushes HandOvers Holding Outages Periods Places Pools Records Reports Runs Servers Stalls Waiting))
+	for my $subject ('Conformance::Random', map { "Conformance::Scenarios::$_" } qw(Batches Connections Crowds Endings Failovers Flushes HandOvers Holding Outages Periods Places Pools Records Reports Runs Schedules Servers Silence Stalls Waiting))
 	{
 		load $subject;
 		my %scenarios = $subject->scenarios;

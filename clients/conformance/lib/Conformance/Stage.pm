@@ -35,8 +35,9 @@ sub new
 
 sub session
 {
-	my ($self) = @_;
-	return Lease::Session->connect($self->{node}, database => $self->{database}, log_statement => 'none', application_name => 'harness');
+	my ($self, %how) = @_;
+	my @quiet = $how{user} ? () : (log_statement => 'none');    # Only a superuser may set that.
+	return Lease::Session->connect($self->{node}, database => $self->{database}, @quiet, application_name => 'harness', %how);
 }
 
 sub sql { my ($self, $sql) = @_; return $self->{look}->must($sql) }
@@ -91,8 +92,8 @@ sub used_connections
 # From now on probes reach the server through pgbouncer, which has that many server connections.
 sub use_pooler
 {
-	my ($self, $size) = @_;
-	$self->{pooler} = Lease::Pooler->start($self->{node}, transaction => $size, database => $self->{database});
+	my ($self, $size, @options) = @_;
+	$self->{pooler} = Lease::Pooler->start($self->{node}, transaction => $size, database => $self->{database}, @options);
 	$self->{console} = $self->{pooler}->console;
 	$self->{pool_size} = $size;
 	return;
@@ -118,11 +119,11 @@ sub ask_pool
 # From now on probes reach the server through a relay. Call it before the first probe.
 sub relay { my ($self) = @_; return $self->{relay} //= $self->new_relay }
 
-# Returns a relay for the probes that get its port.
+# Returns a relay for the probes that get its port. It leads to the server, or to that pooler.
 sub new_relay
 {
-	my ($self) = @_;
-	push @{ $self->{relays} }, Lease::Relay->new($self->{node});
+	my ($self, $server) = @_;
+	push @{ $self->{relays} }, Lease::Relay->new($server // $self->{node});
 	return $self->{relays}[-1];
 }
 

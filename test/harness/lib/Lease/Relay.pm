@@ -9,7 +9,7 @@ use IO::Socket::INET;
 use IO::Socket::UNIX;
 use List::Util qw(max min);
 use POSIX ();
-use Socket qw(AF_UNIX PF_UNSPEC SOCK_STREAM);
+use Socket qw(AF_UNIX PF_UNSPEC SO_ERROR SOCK_STREAM);
 use Time::HiRes qw(time);
 
 my $cancel_request = pack 'NN', 16, 80_877_102;
@@ -45,6 +45,7 @@ sub new
 #   stall             the same for the present connections, while new ones get through
 #   slow SECONDS      each answer takes that long
 #   thaw              ends these three
+#   retransmit        ends a stall as packet loss ends: what a client has sent arrives, unless it has reset its connection
 #   delayed           returns how many connections have an answer that waits in the relay
 #   break             all connections break
 #   cut               the same, and new ones are refused
@@ -165,6 +166,7 @@ sub _obey
 		stall => sub { $_->{is_stalled} = 1 for _links($self) },
 		slow => sub { $self->{delay} = $argument },
 		thaw => sub { $_ = 0 for @$self{qw(is_frozen delay)}; $_->{is_stalled} = 0 for _links($self) },
+		retransmit => sub { $_->{client}->sockopt(SO_ERROR) ? _end($self, $_) : delete $_->{is_stalled} for _links($self) },
 		delayed => sub { scalar grep { @{ $_->{answers} } } _links($self) },
 		break => sub { _end($self, $_) for _links($self) },
 		cut => sub { delete $self->{listener}; _end($self, $_) for _links($self) },
