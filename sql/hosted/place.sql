@@ -116,6 +116,11 @@ BEGIN
     PERFORM leave_places(ARRAY[lease_name], claimant);
     RETURN granted;
 EXCEPTION WHEN SQLSTATE 'LUNDO' OR lock_not_available THEN
+    IF outlook = 'available' THEN
+        IF evict_silent_fences(lease_name) THEN
+            RETURN attempt_in_turn(lease_name, own_ticket, claimant, duration, only_new);
+        END IF;
+    END IF;
     RETURN NULL;
 END $$;
 

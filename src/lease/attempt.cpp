@@ -1,6 +1,7 @@
 #include "lease/attempt.hpp"
 
 #include "lease/candidate.hpp"
+#include "lease/eviction.hpp"
 #include "lease/place.hpp"
 #include "locks/gate.hpp"
 
@@ -21,7 +22,7 @@ Attempt dry_run_change(LeaseTuple &lease, ChangeKind change_kind, Outcome if_loc
 Attempt dry_run_new_tenure(LeaseTuple &lease, const Request &request, QueuePosition position) {
     const LOCKTAG gate = gate_tag(lease.name);
     if (has_conflicting_holder(gate, gate_exclusive))
-        return classify_gate_conflict(lease);
+        return resolve_gate_conflict(lease, request);
     const Attempt attempt =
         lease.row_or_null() != nullptr
             ? dry_run_change(lease, ChangeKind::grant, Outcome::row_locked)
@@ -78,7 +79,7 @@ Attempt dry_run_grant(Table &table, const Request &request, QueuePosition positi
 // The tenure may only look expired, because its renewal has not committed yet. A row lock therefore
 // takes precedence: waiting for its transaction blocks nobody, whereas queueing for the gate would
 // block the holder's next fences.
-Attempt classify_gate_conflict(const LeaseTuple &lease) {
+Attempt resolve_gate_conflict(LeaseTuple &lease, const Request &request) {
     if (BufferIsValid(lease.buffer)) {
         const Lockers lockers = lockers_of(lease);
         if (is_change_blocked(lockers))
@@ -86,7 +87,12 @@ Attempt classify_gate_conflict(const LeaseTuple &lease) {
         if (!is_unchanged(lease)) // the renewal has just committed
             return {Outcome::changed};
     }
-    return {Outcome::gate_locked};
+    if (request.is_in_batch)
+        return {Outcome::gate_locked};
+    const Eviction eviction = evict_silent_fences(lease);
+    if (eviction.has_ended_sessions)
+        return {Outcome::changed};
+    return {Outcome::gate_locked, 0, eviction.next_at};
 }
 
 } // namespace lease

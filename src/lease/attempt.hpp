@@ -13,7 +13,7 @@ enum class Outcome : std::uint8_t {
     insert_deferred, // we hold the gate, and the caller must insert Request::deferred_insert
     unavailable,     // wait until `until` or, if that is 0, for a wake-up
     queued,          // available, but others are waiting for it (dry runs only)
-    gate_locked,     // available, but other transactions hold its gate
+    gate_locked,     // available, but others hold its gate, and none can be evicted before `until`
     row_locked,      // available, but `lockers` have locked its row
     own_row_locked,  // the owner holds the lease until `until`, but `lockers` have locked its row
     changed,         // a concurrent change interfered, so retry immediately
@@ -36,11 +36,12 @@ Availability look_up_availability(Table &table, const Request &request);
 
 // Predicts the result of grant_nowait(), without a token. After `granted`, the real attempt can
 // still fail if another transaction changes or locks the lease in between, or during a recovery
-// period.
+// period. Like that attempt, it evicts silent fences.
 Attempt dry_run_grant(Table &table, const Request &request, QueuePosition position);
 
-// Decides what to wait for when the lease looks available, but other transactions hold its gate.
-Attempt classify_gate_conflict(const LeaseTuple &lease);
+// Handles a lease that looks available, but whose gate other transactions hold. Evicts the silent
+// ones (see eviction.hpp), or else decides what to wait for. It may unpin the tuple.
+Attempt resolve_gate_conflict(LeaseTuple &lease, const Request &request);
 
 } // namespace lease
 

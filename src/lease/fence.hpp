@@ -7,7 +7,8 @@
 // 5. Remember the fence for the lease_fenced() trigger.
 //
 // Invariant: the gate stays locked until the transaction ends or the subtransaction rolls back. The
-// lease can expire meanwhile, but no other transaction can release, break or acquire it.
+// lease can expire meanwhile, but no other transaction can release, break or acquire it. A
+// transaction that then stays idle is terminated (see eviction.hpp).
 #ifndef LEASE_LEASE_FENCE_HPP
 #define LEASE_LEASE_FENCE_HPP
 

@@ -30,6 +30,7 @@ int try_chunk(Table &table, const TryBatch &tries, int first, PendingInserts &pe
         BatchEntry &entry = tries.entries[index];
         if (pending.has(entry.request.name))
             break;
+        entry.request.is_in_batch = true;
         entry.request.deferred_insert = &pending.rows[pending.count];
         const Attempt attempt = grant_nowait(table, entry.request, QueuePosition::none);
         if (attempt.outcome == Outcome::insert_deferred)

@@ -1,6 +1,6 @@
 // Implements lease_try_each(), the batch form of lease_try() with one owner and TTL per name.
 // Invariant: the results match those of separate calls in the same order, except that no entry
-// waits for a gate or a row lock.
+// waits for a gate or a row lock, or evicts a silent fence.
 #ifndef LEASE_LEASE_GRANT_BATCH_HPP
 #define LEASE_LEASE_GRANT_BATCH_HPP
 

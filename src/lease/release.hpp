@@ -34,8 +34,9 @@ bool hand_over_lease(Table &table, std::string_view name, const Claim &claim,
 // only if another transaction is in the way and `may_wait` is false.
 bool end_superseded_tenure(Table &table, std::string_view name, const Claim &claim, bool may_wait);
 
-// Ends any owner's tenure, or the cooling time. Returns false if the lease is already available. If
-// the gate is locked, a NOTICE names its holders.
+// Ends any owner's tenure, or the cooling time. An expired tenure counts while it has open fences.
+// Returns false if the lease is available, or if a successor takes over during the wait. If the
+// gate is locked, a NOTICE names its holders, and silent ones are evicted (see eviction.hpp).
 bool break_lease(Table &table, std::string_view name);
 
 // Ends the cooling time, and returns false if there is none. Errors: 42501 unless the user has the

@@ -28,6 +28,8 @@ struct WaitLimit {
     // Set for queueing and watching, where waiting for hours is normal. log_lock_waits does not
     // report such a wait, and the backend exits if its client disconnects.
     bool is_routine = false;
+
+    Usec already_waited = 0; // by earlier rounds of the same wait, which count towards lock_timeout
 };
 
 // These return false at the deadline. wait_for_lock() holds the lock if it returns true. Errors:

@@ -9,7 +9,8 @@
 // - If the lease is held or cooling, it sleeps on its latch until the expiry, for at most a second.
 //   A release wakes it earlier (see locks/wake.hpp).
 // - If the row is locked, it waits for the locking transactions.
-// - If the gate is locked, as by fences of an expired tenure, it waits for the gate.
+// - If the gate is locked, as by fences of an expired tenure, it waits for the gate until one of
+//   them could be evicted (see lease/eviction.hpp).
 //
 // lease_acquire_all() queues only for the first lease that blocks it, because joining every queue
 // would block leases that are free.
@@ -26,10 +27,10 @@
 namespace lease {
 
 // Returns the token, or nullopt at the deadline. The call can overrun the deadline by up to
-// purge_wait_limit() for a purge, a second for an uncommitted hand-over to it, and two seconds for
-// the check of its client. Waits for the table or a sequence obey only lock_timeout. Set
-// `own_row_locked` if the caller's first attempt had that outcome. Errors: 22008 if the expiry is
-// out of range; lock timeout, deadlock or cancel.
+// purge_wait_limit() for a purge, a second for an eviction or an uncommitted hand-over to it, and
+// two seconds for the check of its client. Waits for the table or a sequence obey only
+// lock_timeout. Set `own_row_locked` if the caller's first attempt had that outcome. Errors: 22008
+// if the expiry is out of range; lock timeout, deadlock or cancel.
 std::optional<std::int64_t> acquire_lease(const WaitingCall &call, const Request &request,
                                           bool own_row_locked);
 

@@ -69,7 +69,7 @@ permutation f_begin f_pass g_begin g_pass x_break f_commit h_renew g_commit v_ro
 # The tenure has ended before the break gets the gate, so the break has nothing to end.
 permutation f_begin f_pass x_break f_release f_commit v_row
 # The lease expires while its holder has an open fence, and the holder takes it again. The break waits for the
-# holder, not the holder for the break.
+# holder, not the holder for the break, and spares the new tenure.
 permutation f_begin f_pass x_break h_expire f_again f_commit v_row
 # Two sessions end the same tenure, and only one of them succeeds.
 permutation f_begin f_pass x_break h_release(x_break) f_commit v_row

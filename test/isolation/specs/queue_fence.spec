@@ -43,7 +43,8 @@ setup            { SET lock_timeout = '2 s'; }
 step s4_renew    { BEGIN; UPDATE dist_lock SET expiry = now() + '1 min' WHERE name = 'one'; SELECT lease_renew('one', 'x', '1 h'); }
 step s4_goes_on  { COMMIT; SELECT lease_fence('one', 101); SELECT lease_renew('one', 'x', '1 us'); }
 
-permutation s1_fence s3_expire s2_one s3_old s1_old s3_break s1_commit s3_rows
+permutation s1_fence s3_expire s2_one s3_old s1_old s1_commit s3_rows
+permutation s1_fence s3_expire s3_break s1_commit s3_rows
 permutation s1_fence s3_expire s2_one s3_who s1_commit
 permutation s1_fence s3_expire s2_begin s2_one s3_one s1_commit s2_rollback s3_rows
 permutation s1_fence s3_expire s2_soon s1_commit s3_rows
