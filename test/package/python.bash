@@ -19,8 +19,12 @@ python3 -m venv "$work/venv"
 PATH=$work/venv/bin:$PATH
 
 runs_example() {
-    python -c 'from pg_lease import Leases, testing; testing.free_all(Leases())' &&
-        diff <(printf 'page %s\n' 1 2 3) <(python "$work/report.py")
+    local pages
+    python -c 'from pg_lease import Leases, testing; testing.free_all(Leases())' || return
+    exec {pages}< <(exec python -u "$work/report.py")
+    local schedule=$! printed
+    printed=$(timeout 60 head -n 3 <&"$pages")
+    kill "$schedule" && wait "$schedule" && [ "$printed" = "$(printf 'page %s\n' 1 2 3)" ]
 }
 is_complete() {
     [ "$(pip show --files pg-lease | grep -cE '/(LICENSE|py.typed)$')" = 2 ] &&

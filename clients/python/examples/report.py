@@ -1,3 +1,5 @@
+import signal
+
 from pg_lease import Lease, Leases
 
 
@@ -8,7 +10,7 @@ def report(lease: Lease) -> None:
 
 
 leases = Leases("dbname=jobs")  # Leases() uses PGHOST, PGDATABASE and so on
-if not leases.run(
-    "daily-report", report, once_per="1 day", zone="Europe/Berlin", attempts=3, wait=7200
-):
-    print("not due, or another process is still running the job")
+signal.signal(signal.SIGTERM, lambda *_: leases.close())
+leases.schedule(
+    "daily-report", report, once_per="1 day", zone="Europe/Berlin", start="03:00", attempts=3
+)

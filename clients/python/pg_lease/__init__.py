@@ -2,7 +2,7 @@
 
 Create one `Leases` object for your program, and use `with leases.acquire(name):` or
 `leases.run(name, callback)`. The library renews the lease in the background while your code runs,
-and tells your code to stop before the lease can expire.
+and tells your code to stop before the lease can expire. `leases.schedule` runs a periodic job.
 
 Warnings go to the logger `pg_lease`. `pg_lease.testing` has helpers for your tests.
 

@@ -28,6 +28,7 @@ from ._process import Process
 from ._releases import Releases
 from ._renewer import Renewer
 from ._runs import Run
+from ._steps import Step
 from ._tenure import IN_USE, Names, Tenure, checked_names
 from ._timeouts import Timing
 from ._waits import Waits
@@ -66,6 +67,7 @@ class Components:
         # These tenures have not ended. Each has its acquisition until the caller gets the lease.
         self._tenures: dict[Tenure, Acquisition | None] = {}
         self._calls: set[Call] = set()  # These calls belong to no tenure.
+        self._steps: set[Step] = set()  # These are the calls and pauses of schedules.
         self.process = process = Process(on_event)
         max_idle = 2 * connections + 1
         self._connections = Connections(source, self._tenures, max_idle, process)
@@ -120,10 +122,28 @@ class Components:
         self._tenures[tenure] = None
         self._deadlocks.note_held(tenure)
 
+    def new_call[T](self, job: Callable[[Session], T], timing: Timing) -> Call[T]:
+        return Call(self._batches.send, job, timing)
+
+    def start_step(self, step: Step) -> None:
+        """Starts a step of a schedule in the background. `close` aborts it."""
+
+        def forget() -> None:
+            self._steps.discard(step)
+            self._end_if_closed()
+
+        self._steps.add(step)
+        step.then(forget)
+        if self.releases.is_closed:  # The threads may have ended.
+            step.set()
+        else:
+            self._connections.catch_up()
+            step.start(may_block=False)
+
     def call(self, job: Callable[[Session, float], str | None]) -> str | None:
         """Runs statements that belong to no tenure. The job receives their deadline."""
         until, timing = clock() + timeouts.STATEMENT_TIMEOUT, Timing.checked(30, 0, None, None)
-        call = Call(self._batches.send, lambda session: job(session, until), timing)
+        call = self.new_call(lambda session: job(session, until), timing)
         try:
             self._connections.catch_up()
             self._calls.add(call)
@@ -148,16 +168,20 @@ class Components:
         """
         self.releases.closed_at = clock()
         self.process.timer.set(self._abort_acquisitions, 0)
+        self.process.timer.set(self._abort_steps, 0)
         for tenure in self.in_use():
-            tenure.lose(reason)
+            tenure.interrupt(reason)
 
     def wait_after_close(self) -> None:
         """Blocks because a process that exits next would abandon the background work.
 
-        It waits up to CLOSE_TIMEOUT for releases, but not for a lease that is still in use. It then
-        waits up to EXIT_TIMEOUT each for cancel requests, events, the log and the components' end.
+        It waits up to CLOSE_TIMEOUT for scheduled jobs and releases, but not for other leases that
+        are still in use. It then waits up to EXIT_TIMEOUT each for cancel requests, events, the log
+        and the components' end.
         """
-        self._wait_for_releases(self.releases.closed_at + timeouts.CLOSE_TIMEOUT)
+        until = self.releases.closed_at + timeouts.CLOSE_TIMEOUT
+        self._wait_for_scheduled_jobs(until)
+        self._wait_for_releases(until)
         self._flush()
         self.process.timer.set(self._end_if_closed, 0)
         if not self._tenures:
@@ -167,6 +191,16 @@ class Components:
         for acquisition in self._tenures.copy().values():
             if acquisition:
                 acquisition.give_up()
+
+    def _abort_steps(self) -> None:
+        for step in self._steps.copy():
+            step.abort()
+
+    def _wait_for_scheduled_jobs(self, until: float) -> None:
+        """Waits for their failures to be recorded, so that `retry_after` counts from now."""
+        for tenure in self._tenures.copy():
+            if tenure.run and tenure.run.delays_close():
+                tenure.may_return.wait(until)
 
     def _wait_for_releases(self, until: float) -> None:
         """Waits for records and immediate and deferred releases, but not retrying ones."""
@@ -190,7 +224,7 @@ class Components:
 
     def _end_if_closed(self) -> None:
         self._connections.return_borrowed()
-        if self.releases.is_closed and not self._tenures and not self._calls:
+        if self.releases.is_closed and not (self._tenures or self._calls or self._steps):
             self._end()
 
 
@@ -208,7 +242,7 @@ def _release_at_exit() -> None:
     for components in here:
         for tenure in components.in_use():
             if tenure.threads & others:
-                tenure.lose("the program is exiting")
+                tenure.interrupt("the program is exiting")
                 running.append(tenure)
             else:
                 tenure.fail(SystemExit("the program has exited"))

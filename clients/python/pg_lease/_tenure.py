@@ -201,7 +201,7 @@ class Tenure:
 
     def succeed(self) -> None:
         """Notes that the callback of a run has returned, or is recording its success itself."""
-        if self.run and self.state not in STOPPED:
+        if self.run and self.state not in STOPPED and not self.run.is_interrupted:
             self.run.failure = None
 
     def fail(self, error: BaseException) -> None:
@@ -243,6 +243,12 @@ class Tenure:
                 self.notifications.append(written)
             self.report("loss", self.renewed)
             self.lost.set()
+
+    def interrupt(self, reason: str) -> None:
+        """Signals a loss because of a shutdown, although the server still has the lease."""
+        if self.run and not self.is_lost():
+            self.run.interrupt()
+        self.lose(reason)
 
     def on_lost(self, call: Job) -> None:
         if self.state not in STOPPED:

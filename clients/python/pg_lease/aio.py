@@ -10,7 +10,7 @@ import inspect
 import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator
-from contextlib import nullcontext, suppress
+from contextlib import closing, nullcontext, suppress
 from contextvars import ContextVar
 from types import TracebackType
 from typing import Any, Self, Unpack
@@ -26,7 +26,8 @@ from ._errors import Error, Lost, NotAcquired
 from ._events import Event
 from ._lease import ONE_BLOCK, BaseLease
 from ._leases import BaseLeases, RunOptions, checked, not_acquired
-from ._runs import Run
+from ._runs import Period, Run
+from ._schedule import Schedule, ScheduledRun
 from ._tenure import Names, Tenure
 from ._timeouts import Seconds, Timing
 
@@ -88,6 +89,17 @@ async def _wait_for_all(futures: list[Any]) -> None:
     for future in own:
         with suppress(asyncio.CancelledError) if future in over else nullcontext():
             future.result()
+
+
+def _require_callable(work: object) -> None:
+    if not callable(work):
+        raise TypeError(f"the callback must be an async function, not {type(work).__name__}")
+
+
+def _as_failure(cancellation: asyncio.CancelledError) -> Error:
+    error = Error("the job has awaited something that was cancelled")
+    error.__cause__ = cancellation
+    return error
 
 
 def _bridge(db: Any) -> Callable[..., Awaitable[Any]] | None:
@@ -298,21 +310,63 @@ class Leases(BaseLeases):
         **options: Unpack[RunOptions],
     ) -> bool:
         """Acquires the lease, awaits `work(lease)`, and releases it. See `pg_lease.Leases.run`."""
-        if not callable(work):
-            raise TypeError(f"the callback must be an async function, not {type(work).__name__}")
-        lease = await self._acquire("run", name, *checked(ttl, wait, **options))
-        if isinstance(lease, Tenure):
-            return False
-        async with lease:
-            lease._begin_callback()
-            outer = Lease._current.set(lease)
-            try:
-                if futures := work_in(await work(lease), asyncio.Future, concurrent.futures.Future):
-                    await _wait_for_all(futures)
-                lease._tenure.succeed()
-            finally:
-                Lease._current.reset(outer)
-        return True
+        _require_callable(work)
+        return await self._run(name, work, *checked(ttl, wait, **options))
+
+    async def schedule(
+        self,
+        name: str,
+        work: Callable[[Lease], Awaitable[object]],
+        *,
+        once_per: Period,
+        attempts: int,
+        zone: str | None = None,
+        start: Period | None = None,
+        retry_after: Seconds | None = None,
+        within: Seconds | None = None,
+        ttl: Seconds = 30,
+        grace: Seconds | None = None,
+    ) -> None:
+        """Awaits `work(lease)` at the start of each period. See `pg_lease.Leases.schedule`.
+
+        Give it a task, and cancel that to end the schedule. That also cancels a running job, which
+        is recorded as failed. After `close`, the call returns normally.
+        """
+
+        def is_cancelled() -> bool:
+            return bool(task and task.cancelling() > cancels)
+
+        _require_callable(work)
+        await asyncio.sleep(0)  # A pending cancellation must arrive before the others are counted.
+        task = asyncio.current_task()
+        cancels = task.cancelling() if task else 0
+        schedule = Schedule(
+            self,
+            name,
+            once_per=once_per,
+            attempts=attempts,
+            zone=zone,
+            start=start,
+            retry_after=retry_after,
+            within=within,
+            ttl=ttl,
+            grace=grace,
+            stop=is_cancelled,
+        )
+        with closing(schedule.loop()) as loop:
+            for step in loop:
+                if isinstance(step, ScheduledRun):
+                    try:
+                        await self._run(name, work, schedule.timing, step)
+                    except asyncio.CancelledError as error:
+                        # A job that awaits a cancelled task must not end the schedule.
+                        step.error = error if is_cancelled() else _as_failure(error)
+                    except BaseException as error:
+                        step.error = error
+                else:
+                    await _wait(step)
+        if is_cancelled():  # The job has caught the cancellation.
+            raise asyncio.CancelledError
 
     def exclusive[**P, R](
         self,
@@ -383,8 +437,29 @@ class Leases(BaseLeases):
         return await asyncio.to_thread(self._release_all, owner)
 
     async def close(self) -> None:
-        """Fails waiting calls, and cancels all holders. See `pg_lease.Leases.close`."""
+        """Ends waiting calls and schedules, and cancels holders. See `pg_lease.Leases.close`."""
         await asyncio.to_thread(self._close)
+
+    async def _run(
+        self,
+        name: Names,
+        work: Callable[[Lease], Awaitable[object]],
+        timing: Timing,
+        run: Run | None,
+    ) -> bool:
+        lease = await self._acquire("run", name, timing, run)
+        if isinstance(lease, Tenure):
+            return False
+        async with lease:
+            lease._begin_callback()
+            outer = Lease._current.set(lease)
+            try:
+                if futures := work_in(await work(lease), asyncio.Future, concurrent.futures.Future):
+                    await _wait_for_all(futures)
+                lease._tenure.succeed()
+            finally:
+                Lease._current.reset(outer)
+        return True
 
     async def _acquire(
         self, method: Method, name: Names, timing: Timing, run: Run | None

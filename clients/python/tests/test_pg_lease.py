@@ -11,7 +11,6 @@ import sys
 import threading
 import time
 import unittest
-from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from typing import Any
 from unittest import mock
@@ -21,18 +20,20 @@ import psycopg
 from psycopg.rows import dict_row
 
 import recipes
-from helpers import DSN, FOLDER, fences, python, sql, state, until
+from helpers import DSN, ENVIRONMENT, FOLDER, fences, sql, state, until
 from pg_lease import Error, Leases, Lost, NotAcquired, aio
 
 
 class Examples(unittest.TestCase):
     def test_1_job(self) -> None:
-        with ThreadPoolExecutor() as threads, Leases(DSN).acquire("daily-report"):
-            job = threads.submit(python, "-m", "report")
-            until("SELECT FROM leases WHERE waiters > 0")
-        self.assertEqual(job.result().stdout, "page 1\npage 2\npage 3\n")
-        refusal = python("-m", "report").stdout
-        self.assertEqual(refusal, "not due, or another process is still running the job\n")
+        command = [sys.executable, "-m", "report"]
+        with subprocess.Popen(command, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as job:
+            try:
+                until("SELECT FROM lease_runs WHERE succeeded")
+            finally:
+                job.terminate()
+            self.assertEqual(job.communicate()[0], "page 1\npage 2\npage 3\n")
+        self.assertEqual(job.returncode, 0)
         self.assertEqual(state("daily-report"), "free, released")
         self.assertEqual(sql("SELECT state FROM lease_runs"), "succeeded")
 

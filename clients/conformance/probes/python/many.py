@@ -69,6 +69,7 @@ class Jobs:
 
     def serve(self) -> None:
         signal.signal(signal.SIGUSR1, self.end_if_cancelled)
+        signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=self.shut_down).start())
         threading.Thread(target=self.read).start()
         tell("ready")
         while True:
@@ -78,6 +79,8 @@ class Jobs:
         for order, *words in map(str.split, sys.stdin):
             if order in ("run", "acquire", "borrow", "release_all"):
                 self.start(words[0], partial(getattr(self, order), *words))
+            elif order == "schedule":
+                self.start_schedule(*words)
             elif order == "cancel":
                 self.cancelled.add(words[0])
                 signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
@@ -98,6 +101,21 @@ class Jobs:
         else:
             threading.Thread(target=lambda: tell("end", job, outcome(call))).start()
 
+    def start_schedule(self, job: str, name: str, *options: str) -> None:
+        def call() -> bool:
+            self.leases.schedule(name, work, stop=is_cancelled, **options_in([*options]))
+            return True
+
+        def is_cancelled() -> bool:
+            return job in self.cancelled
+
+        def work(lease: Lease) -> None:
+            lease.on_lost(lambda: self.orders[job].put("told"))
+            self.work(job, lease)
+
+        self.orders[job] = SimpleQueue()
+        threading.Thread(target=lambda: tell("end", job, outcome(call))).start()
+
     def until_cancelled(self, job: str, call: Callable[[], bool]) -> bool:
         try:
             self.in_main_thread = job
@@ -112,13 +130,16 @@ class Jobs:
             raise GivenUp
 
     def run(self, job: str, name: str, *options: str) -> bool:
-        def work(lease: Lease) -> None:
-            tell_of_job(job, lease)
-            while (order := self.orders[job].get()) != "return":
+        return self.leases.run(names_in(name), partial(self.work, job), **options_in([*options]))
+
+    def work(self, job: str, lease: Lease) -> None:
+        tell_of_job(job, lease)
+        while (order := self.orders[job].get()) != "return":
+            if order == "told":  # This can be left over from an earlier attempt of a schedule.
+                lease.check()
+            else:
                 self.obey(job, order, lease)
                 tell("did", job)
-
-        return self.leases.run(names_in(name), work, **options_in([*options]))
 
     def acquire(self, job: str, name: str, *options: str) -> bool:
         with self.leases.acquire(names_in(name), **options_in([*options])):
@@ -171,3 +192,7 @@ class Jobs:
     def close(self) -> None:
         self.leases.close()
         tell("closed")
+
+    def shut_down(self) -> None:
+        self.leases.close()
+        os._exit(0)

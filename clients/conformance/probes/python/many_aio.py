@@ -3,6 +3,7 @@
 import asyncio
 import importlib
 import os
+import signal
 import sys
 import threading
 from collections.abc import Awaitable, Callable
@@ -32,12 +33,15 @@ class Jobs:
         os._exit(0)
 
     def dispatch(self, order: str, job: str = "", *words: str) -> None:
-        if order in ("run", "acquire", "borrow", "release_all"):
+        if order in ("run", "schedule", "acquire", "borrow", "release_all"):
             self.start(job, partial(getattr(self, order), job, *words))
         elif order == "cancel":
             self.tasks[job].cancel()
         elif order == "commit":
             self.tasks[f"commit {job}"] = asyncio.ensure_future(self.commit(job))
+        elif order == "shut_down":
+            self.tasks[order] = asyncio.ensure_future(self.leases.close())
+            self.tasks[order].add_done_callback(lambda _: os._exit(0))
         elif order == "close":
             self.tasks[job] = asyncio.ensure_future(self.leases.close())
             self.tasks[job].add_done_callback(lambda _: tell("closed"))
@@ -56,12 +60,23 @@ class Jobs:
             tell_of_job(job, lease)
             while True:
                 with suppress(asyncio.CancelledError):
-                    if (order := await self.orders[job].get()) == "return":
-                        return
-                    await self.obey(job, order, lease)
-                    tell("did", job)
+                    return await self.follow_orders(job, lease)
 
         return await self.leases.run(names_in(name), work, **options_in([*options]))
+
+    async def schedule(self, job: str, name: str, *options: str) -> bool:
+        async def work(lease: Lease) -> None:
+            tell_of_job(job, lease)
+            await self.follow_orders(job, lease)
+
+        with suppress(asyncio.CancelledError):
+            await self.leases.schedule(name, work, **options_in([*options]))
+        return True
+
+    async def follow_orders(self, job: str, lease: Lease) -> None:
+        while (order := await self.orders[job].get()) != "return":
+            await self.obey(job, order, lease)
+            tell("did", job)
 
     async def acquire(self, job: str, name: str, *options: str) -> bool:
         async with self.leases.acquire(names_in(name), **options_in([*options])):
@@ -114,6 +129,8 @@ async def serve() -> None:
         pools = importlib.import_module("psycopg_pool")
         pool = pools.AsyncConnectionPool(min_size=POOL_SIZE, open=False)
         await pool.open(wait=True)
-    threading.Thread(target=Jobs(pool).read, args=[asyncio.get_running_loop()]).start()
+    jobs, loop = Jobs(pool), asyncio.get_running_loop()
+    loop.add_signal_handler(signal.SIGTERM, jobs.dispatch, "shut_down")
+    threading.Thread(target=jobs.read, args=[loop]).start()
     tell("ready")
     await asyncio.Future()
