@@ -1,20 +1,17 @@
 /**
- * Bills once a day, however many machines call this and however often.
+ * Bills once a day, however many machines call this, until the signal is aborted.
  *
  * @param {import('pg-lease').Leases} leases
  * @param {import('knex').Knex} knex
+ * @param {AbortSignal} signal
  */
-export async function bill(leases, knex) {
-  const daily = { oncePer: '1 day', zone: 'Europe/Berlin', attempts: 3, wait: 600_000 };
-  try {
-    await leases.run('billing', daily, (lease) =>
-      knex.transaction(async (transaction) => {
-        await lease.fence(transaction);
-        await transaction('bills').insert({ day: lease.runKey });
-        await lease.finish(transaction);
-      }),
-    );
-  } catch (error) {
-    console.error('billing has failed:', error); // In a timer, an unhandled rejection would end the process.
-  }
+export async function billDaily(leases, knex, signal) {
+  const daily = { oncePer: '1 day', zone: 'Europe/Berlin', start: '03:00', attempts: 5, signal };
+  await leases.schedule('billing', daily, (lease) =>
+    knex.transaction(async (transaction) => {
+      await lease.fence(transaction);
+      await transaction('bills').insert({ day: lease.runKey });
+      await lease.finish(transaction);
+    }),
+  );
 }

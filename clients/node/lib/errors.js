@@ -109,6 +109,14 @@ const isAuthError = (error) => /^(28|3D)/.test(error?.code) || /^SASL: /.test(er
 const isPermanent = (error) => /^(22|42|0A|LEASE|ERR_INVALID_RETURN_VALUE)/.test(error?.code);
 
 /**
+ * Returns whether a call should fail instead of retrying. Credentials that have worked before may be in rotation.
+ *
+ * @param {unknown} error
+ * @param {boolean} hasConnected
+ */
+const isFatal = (error, hasConnected) => isPermanent(error) || (isAuthError(error) && !hasConnected);
+
+/**
  * Returns whether the error comes from an outage, a failover or overload, rather than from the statement.
  *
  * @param {any} error
@@ -195,7 +203,7 @@ exports.Outage = Outage;
 exports.afterLoss = afterLoss;
 exports.causesOf = causesOf;
 exports.isPermanent = isPermanent;
-exports.isAuthError = isAuthError;
+exports.isFatal = isFatal;
 exports.isRefusal = isRefusal;
 exports.isRolledBack = isRolledBack;
 exports.isTransient = isTransient;

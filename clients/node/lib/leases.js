@@ -9,23 +9,37 @@ const { afterLoss } = require('./errors.js');
 const { Events } = require('./events.js');
 const { Lease } = require('./lease.js');
 const { runCallback, enclosing } = require('./nesting.js');
-const { checkOptions, checkSettings, checkCallback, namesOf } = require('./options.js');
+const { checkOptions, checkScheduleOptions, checkSettings, checkCallback, namesOf } = require('./options.js');
 const { Components } = require('./components.js');
 const { RecoveryWarning, notAcquiredOf, outageOf } = require('./recovery.js');
 const { withEarlyRejection } = require('./rejection.js');
 const { settle } = require('./results.js');
 const { Run, hasRunOptions } = require('./runs.js');
+const { Schedule } = require('./schedule.js');
 const { isPool, sourceOf } = require('./source.js');
 const { Tenure } = require('./tenure.js');
 const { CLOSE_POLL_INTERVAL, CLOSE_TIMEOUT, timeoutsOf } = require('./timeouts.js');
 
 /** @import * as Api from '../index.js' */
 /** @import { EarlyRejection } from './rejection.js' */
+/** @import { ScheduledAttempt } from './runs.js' */
 
 const CLOSED = 'the Leases object is closed';
 
 /** @type {WeakMap<object, () => {components: Components, tenures: Tenure[]}>} Gives testing.js access. */
 const internals = new WeakMap();
+
+/**
+ * Calls the listener when the signal is aborted. Returns a function that removes the listener.
+ *
+ * @param {AbortSignal} signal
+ * @param {() => void} listener
+ */
+function onAbort(signal, listener) {
+  setMaxListeners(0, signal); // Many calls may share one signal.
+  signal.addEventListener('abort', listener);
+  return () => signal.removeEventListener('abort', listener);
+}
 
 /** @implements {Api.Leases} */
 class Leases {
@@ -40,6 +54,8 @@ class Leases {
    * @type {Map<Tenure, {components: Components, removeListener?: () => void}>}
    */
   #tenures = new Map();
+  /** @type {Set<Schedule>} */
+  #schedules = new Set();
   #recoveryWarning = new RecoveryWarning();
   #isClosed = false;
 
@@ -73,13 +89,14 @@ class Leases {
    * @param {Api.Options} options
    * @param {Api.Work} callback
    * @param {EarlyRejection} rejection
+   * @param {ScheduledAttempt} [scheduled]
    */
-  async #run(names, options, callback, rejection) {
+  async #run(names, options, callback, rejection, scheduled) {
     checkOptions(options, this.#events);
     checkCallback(callback);
     const tenure = new Tenure(namesOf(names), timeoutsOf(options), this.#events, rejection);
     const components = this.#currentComponents();
-    const run = hasRunOptions(options) ? new Run(components.records, tenure, options) : undefined;
+    const run = hasRunOptions(options) ? new Run(components.records, tenure, options, scheduled) : undefined;
     /** @type {Promise<void> | undefined} */
     let released;
     const release = () => (released ??= components.release(tenure));
@@ -91,11 +108,13 @@ class Leases {
           return false;
         }
         if (run && !(await run.start())) return false;
-        tenure.deliver();
-        const lease = new Lease(tenure, run, release);
-        if (run) await run.perform(async () => settle(await runCallback(callback, tenure, lease)));
+        const deliver = () => {
+          tenure.deliver();
+          return runCallback(callback, tenure, new Lease(tenure, run, release));
+        };
+        if (run) await run.perform(async () => settle(await deliver()));
         else {
-          const parts = settle(await runCallback(callback, tenure, lease));
+          const parts = settle(await deliver());
           if (parts) await parts;
         }
       } finally {
@@ -108,6 +127,34 @@ class Leases {
       throw tenure.loss ? afterLoss(error, tenure.loss) : error;
     } finally {
       this.#unregister(tenure);
+    }
+  }
+
+  /**
+   * @param {string} name
+   * @param {Api.ScheduleOptions} options
+   * @param {Api.Work} work
+   */
+  async schedule(name, options, work) {
+    checkScheduleOptions(options, this.#events);
+    checkCallback(work);
+    const names = namesOf(name);
+    if (names.length > 1) throw new TypeError('schedule() needs a single lease');
+    const { ttl, grace, signal, oncePer, zone, start, attempts } = options;
+    const runOptions = { ttl, grace, signal, oncePer, zone, start, attempts };
+    /** @param {ScheduledAttempt} attempt */
+    const run = (attempt) =>
+      withEarlyRejection(runOptions, (rejection) => this.#run(names, runOptions, work, rejection, attempt));
+    const schedule = new Schedule(names[0], options, this.#events, () => this.#currentComponents().connections, run);
+    if (this.#isClosed) throw new Error(CLOSED);
+    if (signal?.aborted) return;
+    const removeListener = signal && onAbort(signal, () => schedule.stop.set(signal.reason));
+    this.#schedules.add(schedule);
+    try {
+      await schedule.loop();
+    } finally {
+      this.#schedules.delete(schedule);
+      removeListener?.();
     }
   }
 
@@ -176,9 +223,10 @@ class Leases {
     await this.#disconnectAfter(() => this.#tenures.keys().some(({ rejection }) => rejection.hasHappened));
   }
 
-  /** Tells all holders and waiters to stop, and blocks for up to the close timeout plus the disconnect timeout. */
+  /** Tells all calls to stop, and blocks for up to the close timeout plus the disconnect timeout. */
   async close() {
     this.#isClosed = true;
+    for (const { stop } of this.#schedules) stop.set(new Error(CLOSED));
     for (const tenure of this.#tenures.keys()) {
       if (tenure.state === 'held') tenure.lose(CLOSED);
       else if (tenure.state === 'acquiring') tenure.abort(new Error(CLOSED));
@@ -233,10 +281,7 @@ class Leases {
     if (this.#isClosed) throw new Error(CLOSED);
     signal?.throwIfAborted();
     if (!signal) return void this.#tenures.set(tenure, { components });
-    const abort = () => tenure.abort(signal.reason);
-    setMaxListeners(0, signal); // Many calls may share one signal.
-    signal.addEventListener('abort', abort);
-    this.#tenures.set(tenure, { components, removeListener: () => signal.removeEventListener('abort', abort) });
+    this.#tenures.set(tenure, { components, removeListener: onAbort(signal, () => tenure.abort(signal.reason)) });
   }
 
   /** @param {Tenure} tenure */

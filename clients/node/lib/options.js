@@ -7,6 +7,7 @@ const { isGeneratorFunction } = require('#host').util.types;
 const words = (text) => new Set(text.split(/\s+/));
 
 const OPTIONS = words('ttl wait keep grace signal oncePer zone start once attempts');
+const SCHEDULE_OPTIONS = words('ttl grace signal oncePer zone start attempts retryAfter within');
 /** The settings of Leases, pg.Client, a parsed connection string, and pg.Pool. */
 const SETTINGS = words(`connections waits log onEvent
   application_name binary client_encoding connection connectionString connectionTimeoutMillis database
@@ -41,15 +42,28 @@ function checkKeys(given, known, events) {
 const normalize = (key) => key.replace(/[-_ ]/g, '').toLowerCase();
 
 /**
- * @param {any} options The options of run() or acquire().
+ * @param {any} options
  * @param {import('./events.js').Events} events
+ * @param {Set<string>} known By default, these are the options of run() and acquire().
  */
-function checkOptions(options, events) {
+function checkOptions(options, events, known = OPTIONS) {
   if (typeof options !== 'object' || options === null || Array.isArray(options))
     throw new TypeError('the options must be an object, such as { ttl: 5000 }');
   if (options.signal && !('aborted' in options.signal))
     throw new TypeError('signal must be an AbortSignal, such as controller.signal');
-  checkKeys(options, OPTIONS, events);
+  checkKeys(options, known, events);
+}
+
+/**
+ * @param {any} options
+ * @param {import('./events.js').Events} events
+ */
+function checkScheduleOptions(options, events) {
+  for (const key of OPTIONS.difference(SCHEDULE_OPTIONS))
+    if (options?.[key] !== undefined) throw new TypeError(`schedule() has no option ${key}`);
+  checkOptions(options, events, SCHEDULE_OPTIONS);
+  for (const key of ['oncePer', 'attempts'])
+    if (options[key] === undefined) throw new TypeError(`schedule() needs the option ${key}`);
 }
 
 /**
@@ -89,4 +103,4 @@ function namesOf(given) {
   return names.sort();
 }
 
-module.exports = { checkOptions, checkSettings, checkCallback, namesOf };
+module.exports = { checkOptions, checkScheduleOptions, checkSettings, checkCallback, namesOf };

@@ -1,4 +1,4 @@
-// Converts the options oncePer and start to SQL intervals.
+// Converts the options oncePer, start, retryAfter and within to SQL intervals.
 // Invariant: a string is passed on as it is, unless the server would read it differently from many people.
 'use strict';
 const { interval } = require('./timeouts.js');

@@ -11,9 +11,8 @@ const timing = require('./timeouts.js');
 
 /** Each record runs in its caller's task. That of a failure continues in the background if it takes long. */
 class Records {
+  isClosed = false;
   #connections;
-  /** @type {number} */
-  #timeout = timing.RECORD_TIMEOUT;
   /** @type {Set<Alarm>} The deadlines of the records in progress. */
   #deadlines = new Set();
   /** Until this time, records retry instead of waiting on the server, because a statement ran into a lock. */
@@ -24,8 +23,12 @@ class Records {
     this.#connections = connections;
   }
 
+  get #timeout() {
+    return this.isClosed ? timing.CLOSING_RECORD_TIMEOUT : timing.RECORD_TIMEOUT;
+  }
+
   close() {
-    this.#timeout = timing.CLOSING_RECORD_TIMEOUT;
+    this.isClosed = true;
     for (const deadline of this.#deadlines) deadline.set(Math.min(deadline.at, now() + this.#timeout));
   }
 
@@ -71,18 +74,19 @@ class Records {
    * Sends one statement of a run, and returns its row, which may be empty.
    *
    * @param {Tenure} tenure
-   * @param {'check' | 'start' | 'finish' | 'state' | 'pending'} statement
+   * @param {'check' | 'start' | 'scheduleStart' | 'finish' | 'state' | 'pending'} statement
    * @param {unknown[]} values The parameters that follow the lease name.
    * @param {Stop} [stop]
    */
   query(tenure, statement, values, stop, { isNowait = false } = {}) {
     const { subject, timeouts, mayHold } = tenure;
+    const isStart = statement === 'start' || statement === 'scheduleStart';
     return this.#connections.useForRun({ timeouts, mayHold, stop }, async (session, until) => {
-      const isAborted = statement === 'start' && tenure.stop.isSet;
+      const isAborted = isStart && tenure.stop.isSet;
       const mayWait = !isNowait && !isAborted && !session.isShared && !(mayHold && now() < this.#nowaitUntil);
       const sql = mayWait ? session.sql.runs : session.sql.runsNowait;
       // A start that has been sent may have used up an attempt, so an abort can cancel it, but must not abandon it.
-      if (statement === 'start') tenure.stop.interrupt = mayWait ? () => void session.cancel() : undefined;
+      if (isStart) tenure.stop.interrupt = mayWait ? () => void session.cancel() : undefined;
       try {
         // A query on a view cannot avoid waiting for a lock, so the check runs first and fails on that lock.
         if (!mayWait && (statement === 'state' || statement === 'pending'))
@@ -93,7 +97,7 @@ class Records {
           this.#nowaitUntil = now() + timing.LOCKED_TABLE_WINDOW;
         throw error;
       } finally {
-        if (statement === 'start') tenure.stop.interrupt = undefined;
+        if (isStart) tenure.stop.interrupt = undefined;
       }
     });
   }

@@ -39,6 +39,11 @@ try {
 }
 // @ts-expect-error: times are numbers
 await leases.run('invoices', { ttl: '30 s' }, write);
+await leases.schedule('invoices', { oncePer: '1 hour', attempts: 3, retryAfter: 60_000, within: '30 min' }, write);
+// @ts-expect-error: attempts is required
+await leases.schedule('invoices', { oncePer: '1 hour' }, write);
+// @ts-expect-error: a schedule does not wait
+await leases.schedule('invoices', { oncePer: '1 hour', attempts: 3, wait: 1000 }, write);
 console.log((await leases.releaseAll('node-b')) satisfies string[]);
 await leases.end();
 

@@ -17,7 +17,7 @@ import { DataSource } from 'typeorm';
 import { Leases, Lost } from 'pg-lease';
 import { lose } from 'pg-lease/testing';
 
-import { bill } from '../examples/daily.mjs';
+import { billDaily } from '../examples/daily.mjs';
 import { prisma8Of } from './prisma8.mjs';
 import {
   breakLease,
@@ -240,15 +240,14 @@ test('the library takes, awaits and renews a lease through pg 8.8', async (t) =>
   assert.deepEqual(lines, []);
 });
 
-test('example: the daily bill is repeated after a failure, and not after a success', async (t) => {
-  await sql('DROP TABLE IF EXISTS bills');
-  const errors = [];
-  t.mock.method(console, 'error', (_, error) => errors.push(error.code));
-  await bill(leases, knex);
-  await sql('CREATE TABLE bills (day text PRIMARY KEY)');
-  await bill(leases, knex);
-  await bill(leases, knex);
-  assert.deepEqual(errors, ['42P01']);
+test('example: the daily bill commits together with its success', async () => {
+  await sql('DROP TABLE IF EXISTS bills; CREATE TABLE bills (day text)');
+  const stop = new AbortController();
+  const schedules = [1, 2].map(() => billDaily(leases, knex, stop.signal));
+  await until('EXISTS (SELECT FROM bills)');
+  stop.abort();
+  await Promise.all(schedules);
+  assert.equal(await sql('SELECT count(*) = count(DISTINCT day) FROM bills'), true);
   assert.equal(
     await sql("SELECT bool_and(state = 'succeeded') FROM lease_runs JOIN bills ON key = day WHERE detail IS NULL"),
     true,

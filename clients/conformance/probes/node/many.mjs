@@ -1,5 +1,5 @@
 // The mode `many` of clients/conformance/README.md.
-import { EventEmitter, on, once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { writeSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import pg from 'pg';
@@ -68,21 +68,36 @@ async function commit(db) {
 function optionOf(word) {
   const [, name, value] = word.match(/(.*?)=(.*)/);
   if (name === 'zone' || name === 'once') return [name, value];
-  return [name === 'once_per' ? 'oncePer' : name, Number(value) * (name === 'attempts' ? 1 : 1000)];
+  return [name.replace(/_(.)/, (_, letter) => letter.toUpperCase()), Number(value) * (name === 'attempts' ? 1 : 1000)];
 }
 
-async function run(id, names, options) {
-  const orders = on(ordersById, `job ${id}`);
-  const { signal } = calls.set(id, new AbortController()).get(id);
-  const result = leases.run(names, { ...options, signal }, async (lease) => {
+/** Returns the callback of an ID. All its calls share one queue of orders, and `stopsWhenTold` makes them fail then. */
+function jobOf(id, { stopsWhenTold = false } = {}) {
+  const orders = [];
+  ordersById.on(`job ${id}`, (order) => orders.push(order));
+  return async (lease) => {
+    const signal = stopsWhenTold ? lease.signal : undefined;
     lease.signal.addEventListener('abort', () => tell('told', id));
     tell('held', id, [...lease.tokens.values()].join(), ...(lease.runKey ? [lease.runKey, lease.runAttempt] : []));
-    for await (const [order] of orders) {
+    for (;;) {
+      if (orders.length === 0) await once(ordersById, `job ${id}`, { signal });
+      const order = orders.shift();
       if (order === 'return') return;
       await steps[order](lease, id);
       tell('did', id);
     }
-  });
+  };
+}
+
+async function schedule(id, name, options) {
+  const { signal } = calls.set(id, new AbortController()).get(id);
+  const result = leases.schedule(name, { ...options, signal }, jobOf(id, { stopsWhenTold: true }));
+  tell('end', id, await result.then(() => 'done', outcomeOf));
+}
+
+async function run(id, names, options) {
+  const { signal } = calls.set(id, new AbortController()).get(id);
+  const result = leases.run(names, { ...options, signal }, jobOf(id));
   const ofError = (error) => (error === signal.reason ? 'busy' : outcomeOf(error));
   tell('end', id, await result.then((hasRun) => (hasRun ? 'done' : 'busy'), ofError));
 }
@@ -112,11 +127,13 @@ async function releaseAll(owner) {
 
 export async function obeyOrders(ttl) {
   const lines = createInterface({ input: process.stdin });
+  process.once('SIGTERM', () => leases.close().then(() => process.exit()));
   tell('ready');
   for await (const line of lines) {
     const [order, id, names, ...words] = line.split(' ');
     const options = { ttl, ...Object.fromEntries(words.map(optionOf)) };
     if (order === 'run') void run(id, names.split(','), options);
+    else if (order === 'schedule') void schedule(id, names, options);
     else if (order === 'acquire') void acquire(id, names.split(','), options);
     else if (order === 'borrow') void borrow(id);
     else if (order === 'release_all') void releaseAll(id);
