@@ -22,9 +22,9 @@ class Components {
   constructor(source, { connections = 4, waits }, events) {
     this.connections = new Connections(source, connections, events);
     const batches = new Batches(this.connections);
-    this.releases = new Releases(this.connections, batches);
-    this.acquisition = new Acquisition(this.connections, batches, new Waits(this.connections, waits), this.releases);
     this.renewer = new Renewer(this.connections, events);
+    this.releases = new Releases(this.connections, batches, this.renewer);
+    this.acquisition = new Acquisition(this.connections, batches, new Waits(this.connections, waits), this.releases);
     this.records = new Records(this.connections);
   }
 
@@ -38,12 +38,15 @@ class Components {
     tenure.stop.throwIfSet();
     if (!isGranted) return false;
     tenure.events.emit('grant', tenure, tenure.called);
+    tenure.state = 'held';
+    tenure.restartTtl(tenure.sent);
     this.renewer.add(tenure);
     return true;
   }
 
   /**
-   * Stops renewing the lease, and releases it if the server may still have it. A release also removes a place.
+   * Stops renewing the lease, and releases it if the server may still have it. A release also removes a place, and
+   * resumes the renewals if a fence blocks it.
    *
    * @param {Tenure} tenure
    */

@@ -31,7 +31,23 @@ const isDirect = (client, pid) => String(client.processID) === pid;
 const connectTimeoutOf = (client) => Number(client._connectionTimeoutMillis) || 0;
 
 /** @param {any} client */
-const destroy = (client) => client.connection.stream.destroy();
+const streamOf = (client) => client.connection.stream;
+
+/**
+ * Resets a TCP connection, which discards the data that the kernel would otherwise keep resending. Returns false for
+ * any other stream, including a TLS socket, which does not expose its TCP socket.
+ *
+ * @param {any} stream
+ */
+function reset(stream) {
+  if (stream.readyState !== 'open') return false; // A socket that is shutting down would fail, and stay open.
+  try {
+    stream.resetAndDestroy();
+    return true;
+  } catch {
+    return false;
+  }
+}
 
 /**
  * Turns on TCP keepalive, and lets the process exit while the connection is open.
@@ -82,4 +98,4 @@ async function cancel({ host, port, processID, secretKey }, settings) {
   if (hasEnded || !isSent) connection?.stream.destroy();
 }
 
-module.exports = { cancel, destroy, isCancelling, isDirect, isNew, isOwnClient, connectTimeoutOf, prepare };
+module.exports = { cancel, isCancelling, isDirect, isNew, isOwnClient, connectTimeoutOf, prepare, reset, streamOf };

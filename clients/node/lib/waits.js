@@ -67,8 +67,7 @@ class Waits {
    * @param {() => Promise<boolean>} attempt
    */
   async wait(tenure, until, attempt) {
-    // Behind a pooler, a blocking waiter would occupy a server connection that the application needs.
-    const wantsSlot = tenure.isDirect || !tenure.mayPoll || !this.#mayGrow;
+    const wantsSlot = !tenure.prefersPolling || !tenure.mayPoll || !this.#mayGrow;
     if (wantsSlot) this.#requestSlot(tenure);
     // The first poll is immediate, because it determines the waiter's place.
     let pollAt = tenure.mayPoll && !tenure.place ? now() : nextPollOf(tenure);

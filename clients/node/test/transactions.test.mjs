@@ -256,17 +256,37 @@ test('an error after a savepoint keeps the fence, and the release behind it logs
   assert.doesNotMatch(serverLog().slice(before), /ERROR:/);
 });
 
+for (const [kind, names] of Object.entries({ 'one lease': ['outlived'], 'a list': ['outlived 1', 'outlived 2'] }))
+  for (const isVisible of [true, false])
+    test(`${kind} is renewed until a ${isVisible ? 'visible' : 'hidden'} fenced transaction ends`, async (t) => {
+      const kinds = [];
+      const onEvent = ({ kind, name }) => name === names[0] && kinds.push(kind);
+      const [own, lines] = open(t, { database }, { onEvent });
+      const client = await begin(t);
+      const transaction = isVisible ? client : { query: (text, values) => client.query(text, values) };
+      await own.run(names, { ttl: 2000 }, (lease) => lease.fence(transaction));
+      await until(`SELECT bool_and(renewed_at > acquired_at + '2 s') FROM leases WHERE name = ANY ('{${names}}')`);
+      await client.query('COMMIT');
+      await own.end();
+      for (const name of names) assert.equal(await state(name), 'free, released');
+      assert.match(kinds.join(' '), /^grant( renewal)+ release$/);
+      assert.deepEqual(lines, []);
+    });
+
 test('only a transaction that still keeps a released lease after 10 s gets a warning', async (t) => {
-  const [stuck, committed] = [await begin(t), await begin(t)];
+  const [stuck, committed, hidden] = [await begin(t), await begin(t), await begin(t)];
   const [own, lines] = open(t, { database });
+  const [other, otherLines] = open(t, { database });
+  await other.run('hidden', { ttl: 6000 }, (lease) => lease.fence({ query: (...all) => hidden.query(...all) }));
   await own.run('committed', (lease) => lease.fence(committed));
   await reuse(committed, 'COMMIT');
   const began = performance.now();
   await own.run('kept', (lease) => lease.fence(stuck));
   const again = own.run('kept', { wait: Infinity }, () => {});
   const signal = AbortSignal.timeout(60_000);
-  while (lines.length === 0) await setTimeout(10, undefined, { signal });
+  while (lines.length === 0 || otherLines.length === 0) await setTimeout(10, undefined, { signal });
   assert.ok(performance.now() - began > 9900);
+  assert.match(otherLines.join(), /^possible deadlock: .* lease "hidden"/);
   await stuck.query('COMMIT');
   assert.equal(await again, true);
   assert.equal(lines.length, 1);
