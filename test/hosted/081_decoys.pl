@@ -59,7 +59,7 @@ SELECT format(CASE prokind WHEN 'p' THEN 'CALL %s.%s(%s)' ELSE 'SELECT %s.%s(%s)
               pronamespace::regnamespace, proname, (
            SELECT string_agg(CASE WHEN name = 'zone' THEN '''UTC'''
                                   WHEN name IN ('start', 'wait') THEN '''0'''
-                                  WHEN name = 'key' THEN '''2020-01-01T00:00:00'''
+                                  WHEN name IN ('key', 'open_key') THEN '''2020-01-01T00:00:00'''
                                   WHEN name = 'token' AND prokind = 'f' THEN 'lease_token(''1'', ''1'')'
                                   WHEN typname = 'text' AND prokind = 'f' THEN CASE i WHEN 1 THEN 'a' ELSE 'b' END
                                   WHEN typname = 'interval' THEN '''1 h'''
