@@ -1,4 +1,4 @@
-# Runs the suites that take too long for every change. Start it by hand before a release.
+# Runs the suites that take too long for every change. `make release-check` includes them.
 name: weekly
 
 on:
