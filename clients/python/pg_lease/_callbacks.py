@@ -29,7 +29,7 @@ def require_plain(work: object) -> None:
 
 
 def work_in(result: object, *futures: type[Any]) -> list[Any]:
-    """Returns the futures in a callback's result, unless cancelled. Rejects unstarted work."""
+    """Returns the futures in a callback's result. Rejects unstarted work."""
     if result is None:
         return []
     parts = result if isinstance(result, list | tuple | set) else (result,)
@@ -44,7 +44,7 @@ def work_in(result: object, *futures: type[Any]) -> list[Any]:
             "the callback returned a generator, which would run without the lease:"
             " consume it inside the callback"
         )
-    return [each for each in parts if isinstance(each, futures) and not each.cancelled()]
+    return [each for each in parts if isinstance(each, futures)]
 
 
 def wait_for_work(result: object) -> None:

@@ -83,11 +83,11 @@ async def _wait(latch: Latch) -> None:
 async def _wait_for_all(futures: list[Any]) -> None:
     """Raises the first error once all have finished. A cancellation is passed on to them."""
     own = [asyncio.wrap_future(each) for each in futures]
-    # The job has cancelled these itself, unless they have another outcome.
-    over = {f for f in own if f.done() or (isinstance(f, asyncio.Task) and f.cancelling())}
+    # A task that the job has cancelled is a helper. Any other cancellation leaves work undone.
+    helpers = {each for each in own if isinstance(each, asyncio.Task) and each.cancelling()}
     await asyncio.gather(*own, return_exceptions=True)
     for future in own:
-        with suppress(asyncio.CancelledError) if future in over else nullcontext():
+        with suppress(asyncio.CancelledError) if future in helpers else nullcontext():
             future.result()
 
 

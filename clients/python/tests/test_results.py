@@ -1,12 +1,14 @@
 """A callback returns work that has not finished, or has not even started."""
 
 import asyncio
+import threading
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
+from typing import Any
 
 import pytest
 
 from helpers import sql, state, until
-from pg_lease import Lost, aio
+from pg_lease import Leases, Lost, aio
 from pg_lease.testing import lose
 
 
@@ -69,18 +71,32 @@ def test_task_that_the_job_has_cancelled_cleans_up_under_the_lease(is_awaited):
     assert (seen, outcomes()) == (["held"], ["succeeded"])
 
 
-def test_futures_that_the_job_has_cancelled_are_no_failure(leases):
-    async def work(_):
-        group = asyncio.gather(asyncio.Event().wait())
-        group.cancel()
-        await asyncio.wait([group])
-        return [group, future]
+@pytest.mark.parametrize("kind", ["threads", "asyncio", "run_in_executor", "gather", "task"])
+def test_futures_that_an_executor_has_cancelled_fail_the_job(leases: Leases, kind: str) -> None:
+    def submit_and_shut_down(_: object) -> list[Future[bool]]:
+        pool, gate = ThreadPoolExecutor(1), threading.Event()
+        futures = [pool.submit(gate.wait) for _ in range(10)]
+        pool.shutdown(wait=False, cancel_futures=True)
+        gate.set()
+        return futures
 
-    future = Future()
-    future.cancel()
-    assert leases.run("k", lambda _: [future], once="threads")
-    assert asyncio.run(aio.Leases().run("k", work, once="asyncio"))
-    assert outcomes() == ["succeeded", "succeeded"]
+    async def work(lease: aio.Lease) -> object:
+        futures = submit_and_shut_down(lease)
+        if kind == "asyncio":
+            return futures
+        parts: list[asyncio.Future[Any]] = [asyncio.wrap_future(each) for each in futures]
+        if kind == "gather":
+            parts = [asyncio.gather(*parts)]
+        elif kind == "task":
+            parts = [asyncio.create_task(asyncio.wait_for(each, None)) for each in parts]
+        await asyncio.wait(parts)
+        return parts
+
+    if kind == "threads":
+        pytest.raises(CancelledError, leases.run, "k", submit_and_shut_down, once="key")
+    else:
+        pytest.raises(asyncio.CancelledError, asyncio.run, aio.Leases().run("k", work, once="key"))
+    assert outcomes() == ["failed"]
 
 
 def test_future_that_is_cancelled_after_the_return_fails_the_job(leases):
