@@ -5,6 +5,7 @@ import os
 import time
 from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import Any
 
 import asyncpg
 import psycopg
@@ -15,7 +16,7 @@ from psycopg.rows import dict_row, scalar_row
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from helpers import DSN, fences, nothing, sql, state, until
-from pg_lease import _timeouts, aio
+from pg_lease import Event, Lease, Leases, _timeouts, aio
 
 RUN = {"once": "key", "attempts": 2, "ttl": 600}
 TIME_AT_FENCE = 0.19  # for which a release awaits the fence of another session
@@ -182,3 +183,31 @@ def test_async_fence_covers_each_name_and_ends_with_its_transaction(driver, db):
         db.execute("COMMIT")
 
     in_async_transaction(driver, test)
+
+
+def test_leases_are_renewed_until_their_fenced_transaction_ends(
+    db: psycopg.Connection[Any], caplog: pytest.LogCaptureFixture
+) -> None:
+    def fence_in_sql(lease: Lease) -> None:
+        db.execute("SELECT lease_fence(%s, %s)", [lease.name, lease.token])
+
+    def finish_and_fail(lease: Lease) -> None:
+        lease.finish(db)
+        raise KeyError
+
+    events: list[Event] = []
+    with Leases(DSN, on_event=events.append) as leases:
+        with db.transaction():
+            with leases.acquire(["a", "b"], ttl=3, keep=600) as lease:
+                lease.fence(db)
+            leases.run("sql", fence_in_sql, ttl=3)
+            leases.run("run", lambda lease: lease.fence(db), ttl=3, once="key")
+            pytest.raises(KeyError, leases.run, "record", finish_and_fail, ttl=3, once="key")
+            until(
+                "SELECT FROM leases WHERE state = 'held' AND renewed_at > acquired_at + '3.5 s'"
+                " HAVING count(*) = 5"
+            )
+        until("SELECT FROM leases WHERE last_end = 'released' HAVING count(*) = 5")
+    assert state("a") == "cooling, released"
+    last_events = {event.name: event.kind for event in events}
+    assert set(last_events.values()) == {"release"} and not caplog.messages
