@@ -29,11 +29,11 @@ public final class Recipes {
     }
   }
 
-  /** Runs a job once a day. The wait keeps an outage from losing that day's run. */
-  public static boolean runDaily(Leases leases, Leases.Work<?> report) throws Exception {
-    Leases.Options daily = new Leases.Options(Duration.ofSeconds(30))
-        .oncePer(Period.ofDays(1)).zone(ZoneId.of("Europe/Berlin")).waitFor(Duration.ofHours(1));
-    return leases.run("nightly-report", daily, report);
+  /** Runs a job once a day, until this thread is interrupted or the Leases object is closed. */
+  public static void runDaily(Leases leases, Leases.Work<?> report) throws Exception {
+    Leases.Options daily = new Leases.Options(Duration.ofSeconds(30)).oncePer(Period.ofDays(1))
+        .zone(ZoneId.of("Europe/Berlin")).start(Duration.ofHours(3)).attempts(5);
+    leases.schedule("nightly-report", daily, report);
   }
 
   /** Writes in a transaction that commits before another process gets the lease, or fails. */

@@ -247,7 +247,7 @@ final class Acquisition {
           deadline = Math.min(deadline, began + connections.connectTimeout);
         }
         if (Errors.isPermanent(error) || now >= deadline
-            || !connections.source.hasConnected && Errors.isAuthError(error)) {
+            || !connections.source.hasConnected && Errors.isAuthError(error.getCause())) {
           throw Errors.forCaller(error);
         }
         boolean wasReachable = hasResponded || error instanceof InDoubt;

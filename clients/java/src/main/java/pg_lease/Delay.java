@@ -1,7 +1,9 @@
 package pg_lease;
 
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.Objects;
 import pg_lease.Connections.Purpose;
 
 /**
@@ -88,7 +90,7 @@ final class Delay {
       return true;
     }
     long until = Clock.now() + tenure.timeouts.attemptTimeout();
-    Row now = Row.of(tenure.components.calls
+    Row now = Row.orUnused(tenure.components.calls
         .executeWithRetry(until, tenure.timeouts, Sql.LEASE_HISTORY, tenure.subject()));
     boolean wasReleased = beforeAttempt.isHeld && now.takeovers == beforeAttempt.takeovers;
     return now.grants <= beforeAttempt.grants + 1 && !wasReleased;
@@ -107,7 +109,7 @@ final class Delay {
   private Row read(Session session, long until) throws SQLException {
     Statements statements = session.statements(until);
     try {
-      return Row.of(session.execute(until, Sql.LEASE_HISTORY, tenure.subject()).value());
+      return Row.orUnused(session.execute(until, Sql.LEASE_HISTORY, tenure.subject()).value());
     } catch (SQLException error) {
       throw Errors.has(error, "42501") ? statements.refusalOfView(error) : error;
     }
@@ -124,12 +126,16 @@ final class Delay {
   }
 
   /** What the view leases shows about the lease. */
-  private record Row(boolean isHeld, long grants, long takeovers, double unchangedSeconds) {
-    static Row of(Object result) {
-      Object[] columns = (Object[]) result;
-      return columns == null ? new Row(false, 0, 0, Double.POSITIVE_INFINITY)
-          : new Row(columns[0].equals("held"), (Long) columns[1], (Long) columns[2],
-              (Double) columns[3]);
+  record Row(boolean isHeld, long grants, long takeovers, double unchangedSeconds) {
+    static Row of(ResultSet row) throws SQLException {
+      return new Row(row.getString("state").equals("held"), row.getLong("grants"),
+          row.getLong("takeovers"), row.getDouble("unchanged_seconds"));
+    }
+
+    /** A name that nobody has used has no row. */
+    private static Row orUnused(Object result) {
+      return Objects.requireNonNullElse((Row) result,
+          new Row(false, 0, 0, Double.POSITIVE_INFINITY));
     }
   }
 }

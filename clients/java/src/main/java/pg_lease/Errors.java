@@ -29,7 +29,12 @@ final class Errors {
   static boolean isPermanent(SQLException error) {
     String state = error.getSQLState();
     return !(error instanceof ConnectionError)
-        && (state == null || state.isEmpty() || has(error, "22", "42", "0A"));
+        && (state == null || state.isEmpty() || isBadRequest(error));
+  }
+
+  /** Returns whether an argument, a privilege or the installation is at fault. */
+  static boolean isBadRequest(SQLException error) {
+    return has(error, "22", "42", "0A");
   }
 
   /** Returns whether a function or its schema does not exist, or the role may not use it. */
@@ -38,8 +43,8 @@ final class Errors {
   }
 
   /** Returns whether the server refuses the user, the password or the database. */
-  static boolean isAuthError(SQLException error) {
-    return has(error.getCause(), "28", "3D", "08004"); // 08004 means that the password is missing.
+  static boolean isAuthError(Throwable error) {
+    return has(error, "28", "3D", "08004"); // 08004 means that the password is missing.
   }
 
   /** Returns whether connecting has failed although the server or the pool is reachable. */
@@ -88,6 +93,15 @@ final class Errors {
       return Objects.requireNonNull(error.toString());
     } catch (Throwable unprintable) {
       return error.getClass().getName();
+    }
+  }
+
+  /** Returns the message of an error of the application, or describes it if it has none. */
+  static String message(Throwable error) {
+    try {
+      return Objects.requireNonNull(error.getMessage());
+    } catch (Throwable _) {
+      return describe(error);
     }
   }
 

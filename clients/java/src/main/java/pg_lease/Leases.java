@@ -13,9 +13,10 @@ import pg_lease.Acquisition.Caller;
 /**
  * Acquires leases in one database. Create one object, and share it between all threads.
  *
- * <p>Use {@code run} to run a job while holding a lease, {@code acquire} with try-with-resources,
- * or {@link #lock} for a {@link java.util.concurrent.locks.Lock}. The library renews each lease in
- * the background. If you pass a list of names, you get all of them or none.
+ * <p>Use {@code run} to run a job while holding a lease, {@link #schedule} for a periodic job,
+ * {@code acquire} with try-with-resources, or {@link #lock} for a
+ * {@link java.util.concurrent.locks.Lock}. The library renews each lease in the background. If you
+ * pass a list of names, you get all of them or none.
  *
  * <p>All leases share a few connections, which you can limit with {@link LeaseSettings}. Database
  * errors are thrown as the driver's SQLException. Warnings go to the System.Logger named
@@ -119,8 +120,8 @@ public final class Leases implements AutoCloseable {
    *
    * <p>After a failover, the server grants no leases for a while. A job with {@code oncePer} and no
    * {@link Options#waitFor} sleeps until this recovery period ends. Any other job fails as in an
-   * outage, unless its wait outlasts the period. Give a daily or monthly job a wait, or an outage
-   * loses that run.
+   * outage, unless its wait outlasts the period. For a daily or monthly job, use
+   * {@link #schedule}, which also survives an outage or a deployment.
    *
    * <p>With {@code once} or {@code oncePer}, this returns only after the success has been recorded.
    * If the job throws, this waits up to 5 seconds for the failure to be recorded, after which the
@@ -145,6 +146,32 @@ public final class Leases implements AutoCloseable {
     Objects.requireNonNull(work);
     Lease lease = acquireOrNull(names, options, Caller.JOB);
     return lease != null && lease.runAndRelease(work);
+  }
+
+  /**
+   * Runs a job once per period, on one of the processes that call this. <b>If the current period
+   * has not had its run, as with a new job, the job starts immediately.</b>
+   *
+   * <p>This blocks, so give it a thread. It returns after {@link #close}, or once the JVM shuts
+   * down. A failed or lost attempt is logged, and any process retries it after
+   * {@link Options#retryAfter}. Outages are logged and retried too.
+   *
+   * <p>Each attempt runs in a new thread, which is virtual if this one is, so the job does not see
+   * this thread's ThreadLocals. A lost lease interrupts only the job's thread. If you interrupt
+   * this thread, it interrupts the job, waits for it, and records the attempt as failed.
+   *
+   * @param options need {@code oncePer} and {@code attempts}, and must not have {@code waitFor},
+   *     {@code keep} or {@code once}
+   * @throws SQLException at the start, for an error that no retry can cure, such as a missing zone
+   *     or privilege, or a database with a version of lease before 1.12
+   * @throws InterruptedException if this thread is interrupted
+   */
+  public void schedule(String name, Options options, Work<?> job)
+      throws SQLException, InterruptedException {
+    options.checkSchedule();
+    Timeouts timeouts = new Timeouts(options.ttl, Duration.ZERO, options.grace);
+    new Schedule(provider, waits, tenures, () -> new Tenure(List.of(name), timeouts, null, events),
+        options.plan, options.timing, job).run();
   }
 
   /**
@@ -240,8 +267,9 @@ public final class Leases implements AutoCloseable {
   }
 
   /**
-   * Shuts the library down. Waiters and new calls get an IllegalStateException. Code that still
-   * holds a lease is notified of a loss, but its lease stays held until that code finishes.
+   * Shuts the library down. Schedules return, and waiters and new calls get an
+   * IllegalStateException. Code that still holds a lease is notified of a loss, but its lease stays
+   * held until that code finishes.
    *
    * <p>This blocks for up to 5 seconds, so that jobs in other threads can stop, and so that their
    * releases and events are not abandoned when the process exits. Pending cancel requests can add
@@ -252,11 +280,11 @@ public final class Leases implements AutoCloseable {
     final long began = Clock.now();
     final long until = began + Timeouts.CLOSE_TIMEOUT;
     waits.close();
-    tenures.loseAll("the Leases object is closed");
+    tenures.beginClose(began + Timeouts.CLOSING_RECORD_TIMEOUT);
     Components components = provider.close();
-    components.connections.close();
     // The waits below share one deadline, except that cancel requests get the exit timeout.
-    tenures.close(began + Timeouts.CLOSING_RECORD_TIMEOUT, until);
+    tenures.close(until);
+    components.connections.close(); // Until now, the records and releases share connections.
     components.releases.close(); // The release of a late grant outlives its tenure.
     Session.CANCELS.awaitAll();
     events.finish(until);
@@ -283,6 +311,9 @@ public final class Leases implements AutoCloseable {
 
   private Lease acquireOrNull(List<String> names, Options options, Caller caller)
       throws SQLException, InterruptedException {
+    if (options.timing != Schedule.Timing.NONE) {
+      throw new IllegalArgumentException("the options retryAfter and within need schedule()");
+    }
     Duration wait = Objects.requireNonNullElse(options.wait,
         caller == Caller.ACQUIRE ? Options.FOREVER : Duration.ZERO);
     Timeouts timeouts = new Timeouts(options.ttl, wait, options.grace);
@@ -319,21 +350,24 @@ public final class Leases implements AutoCloseable {
     private final Duration keep;
     private final Duration grace;
     private final Runs.Plan plan;
+    private final Schedule.Timing timing;
 
     /**
      * Creates options with a TTL (time to live) of at least one second. If this process dies, the
      * lease expires after the TTL. Your job may take longer, because the lease is renewed.
      */
     public Options(Duration ttl) {
-      this(ttl, null, null, null, Runs.Plan.NONE);
+      this(ttl, null, null, null, Runs.Plan.NONE, Schedule.Timing.NONE);
     }
 
-    private Options(Duration ttl, Duration wait, Duration keep, Duration grace, Runs.Plan plan) {
+    private Options(Duration ttl, Duration wait, Duration keep, Duration grace, Runs.Plan plan,
+        Schedule.Timing timing) {
       this.ttl = ttl;
       this.wait = wait;
       this.keep = keep;
       this.grace = grace;
       this.plan = plan;
+      this.timing = timing;
     }
 
     /**
@@ -341,7 +375,7 @@ public final class Leases implements AutoCloseable {
      * {@code run} and {@code tryAcquire} do not wait.
      */
     public Options waitFor(Duration time) {
-      return new Options(ttl, time, keep, grace, plan);
+      return new Options(ttl, time, keep, grace, plan, timing);
     }
 
     /**
@@ -350,7 +384,7 @@ public final class Leases implements AutoCloseable {
      * Zero turns it off.
      */
     public Options keep(Duration time) {
-      return new Options(ttl, wait, Duration.ZERO.equals(time) ? null : time, grace, plan);
+      return new Options(ttl, wait, Duration.ZERO.equals(time) ? null : time, grace, plan, timing);
     }
 
     /**
@@ -358,20 +392,19 @@ public final class Leases implements AutoCloseable {
      * expire. The default is a quarter of the TTL, at most 2 seconds.
      */
     public Options grace(Duration time) {
-      return new Options(ttl, wait, keep, time, plan);
+      return new Options(ttl, wait, keep, time, plan, timing);
     }
 
     /**
-     * Makes {@code run} run the job once per period. A period over an hour needs a zone.
+     * Makes {@code run} or {@code schedule} run the job once per period. A period over an hour
+     * needs a zone.
      */
     public Options oncePer(Duration period) {
       String every = Statements.interval(Objects.requireNonNull(period));
       return with(every, plan.zone(), plan.start(), plan.key(), plan.attempts());
     }
 
-    /**
-     * Makes {@code run} run the job once per period of days, weeks or months. It needs a zone.
-     */
+    /** Sets a period of days, weeks or months, which needs a zone. */
     public Options oncePer(Period period) {
       return with(period.toString(), plan.zone(), plan.start(), plan.key(), plan.attempts());
     }
@@ -394,13 +427,46 @@ public final class Leases implements AutoCloseable {
       return with(plan.every(), plan.zone(), plan.start(), key, plan.attempts());
     }
 
-    /** Sets how many times a period or key may be attempted until it succeeds. The default is 1. */
+    /**
+     * Sets how many times a period or key may be attempted until it succeeds. The default is 1 for
+     * {@code run}, and {@code schedule} has none.
+     */
     public Options attempts(int count) {
       return with(plan.every(), plan.zone(), plan.start(), plan.key(), count);
     }
 
+    /**
+     * Sets how long {@code schedule} pauses after a failed attempt, or after the start of a lost
+     * one. The default is a tenth of the period or of {@link #within}, at most five minutes.
+     */
+    public Options retryAfter(Duration time) {
+      return with(new Schedule.Timing(Statements.interval(time), timing.within()));
+    }
+
+    /**
+     * Makes {@code schedule} skip a period once this much time has passed since its start.
+     */
+    public Options within(Duration time) {
+      return with(new Schedule.Timing(timing.retryAfter(), Statements.interval(time)));
+    }
+
     private Options with(String every, String zone, String start, String key, Integer attempts) {
-      return new Options(ttl, wait, keep, grace, new Runs.Plan(every, zone, start, key, attempts));
+      return new Options(ttl, wait, keep, grace,
+          new Runs.Plan(every, zone, start, key, attempts), timing);
+    }
+
+    private Options with(Schedule.Timing changed) {
+      return new Options(ttl, wait, keep, grace, plan, changed);
+    }
+
+    private void checkSchedule() {
+      if (plan.every() == null || plan.attempts() == null) {
+        throw new IllegalArgumentException("schedule() needs the options oncePer and attempts");
+      }
+      if (wait != null || keep != null || plan.key() != null) {
+        throw new IllegalArgumentException(
+            "schedule() does not support the options waitFor, keep and once");
+      }
     }
 
     private Options withoutRun() {

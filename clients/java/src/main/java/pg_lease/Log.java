@@ -1,5 +1,7 @@
 package pg_lease;
 
+import java.lang.System.Logger.Level;
+
 /** Writes messages on a background thread, because a logger may block. Any thread may call it. */
 final class Log {
   // An outage hits all leases and calls at once.
@@ -16,7 +18,15 @@ final class Log {
   }
 
   static void warnInThisThread(String message, Throwable error) {
-    System.getLogger("pg_lease").log(System.Logger.Level.WARNING, message, error);
+    write(Level.WARNING, message, error);
+  }
+
+  static void error(String message, Throwable error) {
+    WRITER.run(() -> write(Level.ERROR, message, error));
+  }
+
+  private static void write(Level level, String message, Throwable error) {
+    System.getLogger("pg_lease").log(level, message, error);
   }
 
   /** Ends the quiet periods when the server responds, so that the next outage is logged again. */

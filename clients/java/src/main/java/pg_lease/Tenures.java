@@ -102,12 +102,17 @@ final class Tenures {
     all.stream().filter(Tenure::isInUse).forEach(tenure -> tenure.lose(reason));
   }
 
+  /** Signals a loss for every lease that is in use, and sets the deadline for their records. */
+  void beginClose(long recordDeadline) {
+    all.forEach(tenure -> tenure.recordDeadline = recordDeadline);
+    loseAll("the Leases object is closed");
+  }
+
   /**
    * Waits until all tenures have ended, except those that this thread is still using. The releases
    * that are still retrying at the deadline then give up.
    */
-  void close(long recordDeadline, long until) {
-    all.forEach(tenure -> tenure.recordDeadline = recordDeadline);
+  void close(long until) {
     for (Tenure tenure : all) {
       if (tenure.acquirer != Thread.currentThread() || !tenure.isInUse()) {
         Background.endsBy(tenure.ended, until);

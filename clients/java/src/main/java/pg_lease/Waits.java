@@ -123,8 +123,8 @@ final class Waits {
   }
 
   /**
-   * Delays a job until that time. Throws like checkOpen(), and also once the JVM shuts down,
-   * because Spring would wait for the delay, and then kill the job that other machines skip.
+   * Delays a job or a schedule until that time. Throws like checkOpen(), and also once the JVM
+   * shuts down, because Spring would wait for the delay, and then kill the job that others skip.
    */
   void sleep(long until) throws InterruptedException {
     Position position = join(List.of()); // This queue belongs to no lease, but close() wakes it.

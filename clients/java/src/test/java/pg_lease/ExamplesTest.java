@@ -31,13 +31,15 @@ final class ExamplesTest extends Fixture {
   }
 
   @Test
-  void dailyJobWaitsForItsLease() throws Exception {
-    Lease other = leases.acquire("nightly-report", TTL);
-    final Future<Boolean> hasRun = Background.start(() -> Recipes.runDaily(leases, Lease::check));
-    awaitWaiters(1);
-    other.release();
-    assertTrue(hasRun.get());
-    assertEquals(true, sql("SELECT period = '1 day' FROM lease_runs WHERE name ~ '^nightly'"));
+  void newDailyJobRunsImmediately() throws Exception {
+    Future<?> schedule = Background.start(() -> {
+      Recipes.runDaily(leases, Lease::check);
+      return null;
+    });
+    await("SELECT period = '1 day' AND state = 'succeeded' FROM lease_runs"
+        + " WHERE name = 'nightly-report'");
+    leases.close();
+    schedule.get();
   }
 
   @Test
