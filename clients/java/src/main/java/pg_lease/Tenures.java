@@ -45,10 +45,8 @@ final class Tenures {
         .filter(each -> each.isBehindOwnFence).findAny().orElse(null);
   }
 
-  /** Stops the renewals and releases the lease. */
   void release(Tenure tenure, boolean wasUsed) {
     forgetNames(tenure);
-    tenure.components.renewer.remove(tenure);
     tenure.components.releases.release(tenure, wasUsed, () -> end(tenure));
   }
 

@@ -1,5 +1,6 @@
 package pg_lease;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -8,7 +9,12 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.sql.Connection;
 import java.time.Duration;
 import java.util.List;
+import javax.sql.DataSource;
+import net.javacrumbs.shedlock.core.SimpleLock;
 import org.junit.jupiter.api.Test;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DataSourceUtils;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** A fence belongs to its transaction, not to the connection, which a pool lends to others. */
 final class TransactionsTest extends Fixture {
@@ -68,17 +74,67 @@ final class TransactionsTest extends Fixture {
   void namesOfOneLeaseAreReleasedAsTheirFencesEnd() throws Exception {
     Connection db = transaction(URL);
     Connection other = transaction(URL);
-    try (Lease lease = leases.acquire(List.of("first", "second"), OPTIONS)) {
+    try (Lease lease = leases.acquire(List.of("first", "second"), SHORT_TTL)) {
       lease.fence(db);
       Session.firstValue(other, "SELECT lease_fence('second', ?)", lease.tokens().get("second"));
     }
     db.commit();
     awaitState("free", "first");
-    assertEquals("held", state("second"));
+    await("SELECT state = 'held' AND renewed_at > '" + sql("SELECT now()::text") + "'"
+        + " FROM leases WHERE name = 'second'");
     other.commit();
     awaitState("free", "second");
     leases.close();
     assertFalse(hasLogged("lost"));
+  }
+
+  @Test
+  void eachWayOfReleasingRenewsUntilTheTransactionEnds() throws Exception {
+    Leases.Options brief = new Leases.Options(Duration.ofSeconds(4));
+    DataSource pool = pool(1);
+    new TransactionTemplate(new DataSourceTransactionManager(pool)).execute(_ ->
+        assertDoesNotThrow(() -> {
+          Connection db = DataSourceUtils.getConnection(pool);
+          releaseInEachWay(db, brief);
+          Object now = sql("SELECT now()::text");
+          await("SELECT count(*) = 7 FROM leases WHERE state = 'held'"
+              + " AND renewed_at > '" + now + "'::timestamptz + '4 s'");
+          return null;
+        }));
+    await("SELECT count(*) = 0 FROM leases WHERE state = 'held'");
+    assertEquals(7L, sql("SELECT count(*) FROM leases WHERE name ~ '^way '"
+        + " AND last_end = 'released'"));
+    assertEquals("cooling", state("way keep"));
+    assertEquals("succeeded", sql("SELECT state FROM lease_runs WHERE name = 'way run'"));
+    leases.close();
+    assertFalse(hasLogged("lost"));
+  }
+
+  private void releaseInEachWay(Connection db, Leases.Options brief) throws Exception {
+    leases.run("way run", brief.once("key"), lease -> lease.finish(db));
+    leases.run("way keep", brief.keep(Duration.ofHours(1)), lease -> lease.fence(db));
+    leases.run("way sql", brief,
+        lease -> Session.firstValue(db, "SELECT lease_fence('way sql', ?)", lease.token()));
+    try (Lease lease = leases.acquire(List.of("way first", "way second"), brief)) {
+      lease.fence(db);
+    }
+    LeaseLock lock = leases.lock("way lock", Duration.ofSeconds(4));
+    lock.lock();
+    lock.lease().fence(db);
+    lock.unlock();
+    SimpleLock task = new LeaseLockProvider(leases).lock(task("way task", 4, 0)).orElseThrow();
+    LeaseLockProvider.lease().fence(db);
+    task.unlock();
+  }
+
+  @Test
+  void taskThatHasToExpireIsNotRenewedBehindItsFence() throws Exception {
+    Connection db = transaction(URL);
+    SimpleLock task = new LeaseLockProvider(leases).expireAtLockAtMostFor()
+        .lock(task("expiring", 3, 0)).orElseThrow();
+    LeaseLockProvider.lease().fence(db);
+    task.unlock();
+    awaitState("expired", "expiring");
   }
 
   @Test
