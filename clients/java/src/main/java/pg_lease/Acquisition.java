@@ -40,6 +40,7 @@ final class Acquisition {
   private Recovery recovery; // This period explains the latest refusal, or is null.
   private Delay delay; // The delay is null unless a period has refused a scheduled job.
   private boolean mayHold; // The server may have granted at least one of the names.
+  private InDoubt unanswered; // This attempt may be stuck on the server, and block later ones.
   private boolean hasCancelledWait; // The latest response may follow a cancel request.
   private long warnAt = began + Timeouts.DEADLOCK_WARNING_DELAY;
   private long inDoubtDeadline;
@@ -87,6 +88,10 @@ final class Acquisition {
         isGranted = attemptAfterDelay(run);
       }
       waits.checkOpen();
+      if (!isGranted && unanswered != null && !isRefusalExplained(run)) {
+        mayHold = true;
+        throw Errors.forCaller(unanswered);
+      }
       if (!isGranted) {
         reportRefusal();
       }
@@ -123,6 +128,18 @@ final class Acquisition {
     }
     recovery = null; // The job is skipped because of another holder.
     return false;
+  }
+
+  /** Returns whether the server shows a reason for the refusal other than an own attempt. */
+  private boolean isRefusalExplained(Runs run) throws InterruptedException {
+    long until = responseDeadline(Clock.now());
+    try {
+      return (Boolean) executeOnce(until, Sql.IS_TAKEN, tenure.array(), tenure.owner)
+          || run != null && !useOnce(Purpose.RUN, until, run::isDue);
+    } catch (SQLException _) {
+      Interruption.check();
+      return false;
+    }
   }
 
   private void reportRefusal() throws SQLException {
@@ -238,6 +255,9 @@ final class Acquisition {
           hasReconnected = true;
           continue;
         }
+        if (error instanceof InDoubt inDoubt && mayHold) {
+          unanswered = inDoubt;
+        }
         if (error instanceof InDoubt && inDoubtDeadline <= waitDeadline) {
           inDoubtDeadline = now + timeouts.inDoubtTimeout();
         }
@@ -284,8 +304,7 @@ final class Acquisition {
 
   private Response waitOrPoll(Statements statements) throws SQLException, InterruptedException {
     boolean mayPoll = statements.mayPoll(tenure);
-    // Blocking waiters could take all server connections of a pooler.
-    boolean mustPoll = mayPoll && statements.isPooled() && !waits.hasExplicitLimit;
+    boolean mustPoll = mayPoll && statements.prefersPolling() && !waits.hasExplicitLimit;
     if (!mustPoll && waits.requestSlot(position)) {
       return waitOnServer();
     }
@@ -418,8 +437,12 @@ final class Acquisition {
     } else if (shouldBorrow) {
       session.isUnusable = true;
     }
+    if (!response.isDone()) {
+      unanswered = new InDoubt(sent);
+      return null;
+    }
     try {
-      return response.isDone() ? response.get() : null;
+      return response.get();
     } catch (ExecutionException failure) {
       throw failure.getCause() instanceof SQLException error
           ? error : new InDoubt(failure.getCause());
@@ -435,6 +458,9 @@ final class Acquisition {
     boolean isGranted = response.value() != null;
     mayHold = mayHold || isGranted;
     recovery = isGranted ? null : response.recovery();
+    if (recovery != null) { // No attempt outlasts the crash or failover that has begun the period.
+      unanswered = null;
+    }
     if (isGranted && delay != null && !delay.acceptsGrant()) {
       return false;
     }
@@ -466,10 +492,16 @@ final class Acquisition {
 
   private Object executeOnce(long deadline, Sql statement, Object... values)
       throws SQLException, InterruptedException {
+    return useOnce(Purpose.CALL, deadline,
+        (session, until) -> session.execute(until, statement, values).value());
+  }
+
+  private <T> T useOnce(Purpose purpose, long deadline, Delay.Query<T> statements)
+      throws SQLException, InterruptedException {
     int seconds = timeouts.renewalConnectTimeout();
-    return tenure.components.calls.use(Purpose.CALL, deadline, seconds, session -> {
+    return tenure.components.calls.use(purpose, deadline, seconds, session -> {
       session.isInterruptible = true;
-      return session.execute(deadline, statement, values).value();
+      return statements.on(session, deadline);
     });
   }
 

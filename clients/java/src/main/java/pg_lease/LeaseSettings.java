@@ -15,7 +15,8 @@ public final class LeaseSettings {
    * Creates the default settings: four connections for attempts and releases, and four for waiters.
    * Additional waiters get a connection while the server is less than half full, unless there is a
    * CONNECTION LIMIT. With HikariCP or DBCP, the limit for waiters is the pool's size minus two,
-   * but at least one. Behind a pooler such as PgBouncer, all waiters poll instead.
+   * but at least one. Behind a pooler such as PgBouncer, and with the hosted script, all waiters
+   * poll instead.
    */
   public LeaseSettings() {
     this(4, null, null);
@@ -39,9 +40,9 @@ public final class LeaseSettings {
   }
 
   /**
-   * Sets the maximum number of connections for waiters. Waiters beyond this limit poll, and keep
-   * their place in the queue if the database has lease 1.11 or later. Leave this unset behind a
-   * pooler, because it makes that many waiters occupy the pooler's server connections.
+   * Sets the maximum number of connections for waiters. Waiters beyond this limit poll. Leave this
+   * unset behind a pooler, because it makes that many waiters occupy its server connections, and
+   * with the hosted script, which can grant a lease to a blocked waiter that has died.
    */
   public LeaseSettings waits(int count) {
     return new LeaseSettings(connections, count, listener);

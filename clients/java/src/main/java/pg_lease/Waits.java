@@ -13,8 +13,8 @@ import java.util.function.Supplier;
 /**
  * The queues of threads that wait for leases. Only the first thread for each name asks the server.
  * It needs a slot to block on the server, and polls without one. The name that has waited
- * longest gets the next free slot. Behind a pooler, threads that can keep a place ask for no slot,
- * unless the application has set a limit.
+ * longest gets the next free slot. Behind a pooler and with the hosted script, threads that can
+ * keep a place ask for no slot, unless the application has set a limit.
  *
  * <p>Without a limit from the application or its pool, there are four slots. The thread that takes
  * the last one adds another, as long as the server has spare connections.
