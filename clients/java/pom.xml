@@ -85,7 +85,6 @@
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
           <systemPropertyVariables>
             <oldest.shedlock>${output}/dependency/shedlock-core-4.9.0.jar</oldest.shedlock>
-            <old.driver>${output}/dependency/postgresql-42.2.29.jar</old.driver>
           </systemPropertyVariables>
         </configuration>
       </plugin>
@@ -240,15 +239,6 @@
                 </goals>
                 <configuration>
                   <artifact>net.javacrumbs.shedlock:shedlock-core:4.9.0</artifact>
-                </configuration>
-              </execution>
-              <execution>
-                <id>old-driver</id>
-                <goals>
-                  <goal>copy</goal>
-                </goals>
-                <configuration>
-                  <artifact>org.postgresql:postgresql:42.2.29</artifact>
                 </configuration>
               </execution>
             </executions>

@@ -4,11 +4,9 @@ import java.io.IOException;
 import java.sql.SQLException;
 import java.util.Map;
 import java.util.Properties;
-import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.postgresql.Driver;
 import org.postgresql.ds.PGSimpleDataSource;
-import org.postgresql.hostchooser.HostRequirement;
 
 /**
  * Reads the application's settings for the driver, and adds the library's defaults.
@@ -17,7 +15,6 @@ import org.postgresql.hostchooser.HostRequirement;
  */
 final class DriverSettings {
   private static final String TARGET = "targetServerType";
-  private static final String PREFER_PRIMARY = "preferPrimary";
   private static final String RECHECK = "hostRecheckSeconds";
 
   private DriverSettings() {
@@ -90,11 +87,8 @@ final class DriverSettings {
     if (hosts(url, given) == 1 || chosen.containsKey(TARGET)) {
       return Map.of();
     }
-    if (Stream.of(HostRequirement.values()).noneMatch(each -> each.name().equals(PREFER_PRIMARY))) {
-      return Map.of(TARGET, "primary"); // An old driver can only insist.
-    }
     // The driver would remember a promoted host as a standby for 10 s, and take another standby.
-    return Map.of(TARGET, PREFER_PRIMARY, RECHECK, chosen.getProperty(RECHECK, "0"));
+    return Map.of(TARGET, "preferPrimary", RECHECK, chosen.getProperty(RECHECK, "0"));
   }
 
   /** Returns what the application has chosen in the URL, the properties or a service file. */

@@ -25,7 +25,7 @@ import pg_lease.Acquisition.Caller;
  * <p>pgjdbc ignores PGHOST and PGPORT. For slow connections, raise its {@code connectTimeout}. A
  * PGSimpleDataSource needs {@code socketTimeout} to get past a frozen server. If your pool lists
  * several hosts, set {@code targetServerType}. Only the library's own connections default to
- * {@code preferPrimary}, or to {@code primary} with a driver that lacks it, such as pgjdbc 42.2.
+ * {@code preferPrimary}.
  *
  * <p>Use {@code -XX:+ExitOnOutOfMemoryError}, because a full heap can stop renewals. On the module
  * path, add {@code requires jdk.net} to get TCP keepalive. Tomcat's warning about leaked threads is

@@ -211,8 +211,8 @@ final class HikariTest extends Fixture {
   }
 
   @Test
-  void oldDriverAbortsBorrowedConnection() throws Exception {
-    String path = System.getProperty("old.driver") + ":" + CLASS_PATH;
+  void debiansDriverAbortsBorrowedConnection() throws Exception {
+    String path = "/usr/share/java/postgresql.jar:" + CLASS_PATH;
     String output = output(java(path, Abort.class.getName(), URL));
     assertTrue(output.lines().anyMatch("closed: true"::equals), output); // HikariCP logs, too.
   }

@@ -61,8 +61,6 @@ final class HostsTest extends Fixture {
       assertEquals(READ_ONLY, refusal(way.apply(url + "&targetServerType=any")));
       assertEquals(READ_ONLY, refusal(way.apply(Server.url(standby))));
     }
-    String withOldDriver = System.getProperty("old.driver") + ":" + CLASS_PATH;
-    assertEquals("page 1\npage 2\npage 3\n", output(java(withOldDriver, "Report", url)));
     HikariDataSource pool = hikari(url);
     pool.addDataSourceProperty("targetServerType", "any");
     assertEquals(READ_ONLY, refusal(new Leases(pool)));
