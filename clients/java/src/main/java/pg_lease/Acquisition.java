@@ -389,7 +389,8 @@ final class Acquisition {
     } catch (SQLException error) {
       boolean isCancelled = Errors.has(error, "57014"); // A statement_timeout is not an outage.
       mayHold = mayHold || isCancelled || error instanceof InDoubt;
-      if (error instanceof NoFreeConnection || Errors.has(error.getCause(), "53300")) {
+      if (error instanceof NoFreeConnection || Errors.has(error.getCause(), "53300")
+          || connections.mayHideFullPrimary(error)) {
         waits.revokeSlot(position);
       } else if (!isCancelled) {
         throw error;

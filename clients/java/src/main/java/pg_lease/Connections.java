@@ -11,6 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicReference;
 import pg_lease.Errors.ConnectionError;
+import pg_lease.Errors.InDoubt;
 import pg_lease.Errors.NoFreeConnection;
 import pg_lease.Source.Preference;
 
@@ -307,12 +308,21 @@ final class Connections {
   /** Fails a request whose connection has failed, unless another session can serve it. */
   private void handleConnectError(Request request, ConnectionError error) {
     offer(request);
-    if (Errors.isRefusal(error.getCause()) && Arrays.stream(inUse).sum() > inUse(Purpose.WAIT)) {
+    // A renewal retries by itself, and must not wait for a call that hangs in a failover.
+    boolean isRefused = Errors.isRefusal(error.getCause())
+        || request.purpose != Purpose.RENEWAL && mayHideFullPrimary(error);
+    if (isRefused && Arrays.stream(inUse).sum() > inUse(Purpose.WAIT)) {
       request.refusal = error;
     } else {
       fail(request, error);
     }
     openForNext();
+  }
+
+  /** The driver goes on to the next host after a refusal, and reports only the last error. */
+  boolean mayHideFullPrimary(SQLException error) {
+    return error instanceof ConnectionError && !(error instanceof InDoubt)
+        && source.hasSeveralHosts();
   }
 
   private void openForNext() {
@@ -360,7 +370,9 @@ final class Connections {
       waiterSessions.remove(session);
     }
     if (session.isUnusable) {
-      if (isOutdated) { // The queued requests have been waiting for this session.
+      // These requests have been waiting for this session.
+      if (isOutdated || requests.stream().anyMatch(each -> each.refusal != null)) {
+        requests.forEach(each -> each.refusal = null);
         openForNext();
       }
       return session;

@@ -85,7 +85,7 @@ final class Pool extends Source {
     }
     if (session == null) { // The library waits for the pool, as the application would.
       isBorrowing = !(source instanceof PGSimpleDataSource);
-      session = askSource();
+      session = askSource(seconds);
       return pool == null ? session : checkIfSuspect(session);
     }
     isBorrowing = session.isBorrowed;
@@ -96,11 +96,11 @@ final class Pool extends Source {
   Session connectSpare(int seconds) throws SQLException {
     findTarget();
     Hikari pool = target.hikari;
-    return pool == null ? askSource() : pool.openSession(seconds);
+    return pool == null ? askSource(seconds) : unlessStandby(pool.openSession(seconds), seconds);
   }
 
-  private Session askSource() throws SQLException {
-    return adopt(DriverSettings.withTarget(source).getConnection());
+  private Session askSource(int seconds) throws SQLException {
+    return unlessStandby(adopt(DriverSettings.withTarget(source).getConnection()), seconds);
   }
 
   /**
@@ -166,7 +166,7 @@ final class Pool extends Source {
   private Session connectOwn(Hikari pool, int seconds) throws SQLException {
     Session session = null;
     try {
-      session = pool.openSession(seconds);
+      session = unlessStandby(pool.openSession(seconds), seconds);
       if (session != null) {
         policy.handleConnected(session, pool, Clock.now() + seconds * Timeouts.SECOND);
       }
@@ -204,8 +204,8 @@ final class Pool extends Source {
    * @param connecting an own connection that ends the wait if it arrives first, or null
    */
   private Session borrow(Hikari pool, long until, CompletableFuture<Session> connecting) {
-    CompletableFuture<Session> borrowed =
-        Background.start(() -> checkIfSuspect(Session.of(pool.borrow(until), true)));
+    CompletableFuture<Session> borrowed = Background.start(() -> unlessStandby(
+        checkIfSuspect(Session.of(pool.borrow(until), true)), Timeouts.CONNECT_TIMEOUT_SECONDS));
     CompletableFuture<Void> decided = new CompletableFuture<>();
     borrowed.whenComplete((_, _) -> decided.complete(null));
     if (connecting != null) {

@@ -17,6 +17,8 @@ abstract class Source {
   volatile boolean isBorrowing; // As far as is known, connections come from a pool.
   volatile boolean hasConnected;
 
+  private volatile Boolean hasSeveralHosts; // This is null until the first call has asked for it.
+
   Source(Object identity, Policy policy, boolean isBorrowing) {
     this.identity = identity;
     this.policy = policy;
@@ -42,6 +44,34 @@ abstract class Source {
   /** Returns how many hosts the driver may try for an own connection, or 1 if that is unknown. */
   int hosts() {
     return 1;
+  }
+
+  final boolean hasSeveralHosts() {
+    if (hasSeveralHosts == null) {
+      hasSeveralHosts = hosts() > 1;
+    }
+    return hasSeveralHosts;
+  }
+
+  /**
+   * Returns the session, which may be null. If the driver has fallen back to a standby among
+   * several hosts, this closes the session and fails instead.
+   */
+  final Session unlessStandby(Session session, int seconds) throws SQLException {
+    if (session == null || !hasSeveralHosts()) {
+      return session;
+    }
+    try {
+      if (session.isTrue(Clock.now() + seconds * Timeouts.SECOND, Sql.IS_WRITABLE)) {
+        return session;
+      }
+      throw new SQLException(
+          "only a standby accepts connections: the primary is down or has none free", "25006");
+    } catch (SQLException error) {
+      session.isUnusable = true;
+      session.disconnect();
+      throw Errors.forCaller(error);
+    }
   }
 
   /** Returns a borrowed connection that has just responded, or null if the pool has none free. */
@@ -106,7 +136,7 @@ abstract class Source {
       @Override
       Session connect(Preference preference, int seconds) throws SQLException {
         Properties settings = DriverSettings.of(url, new Properties(), user, password, seconds);
-        return Session.of(driver.connect(url, settings), false);
+        return unlessStandby(Session.of(driver.connect(url, settings), false), seconds);
       }
     };
   }

@@ -2,7 +2,6 @@ package pg_lease;
 
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -12,8 +11,10 @@ import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Properties;
+import java.util.UUID;
 import java.util.concurrent.CyclicBarrier;
 import java.util.function.Function;
 import org.junit.jupiter.api.Test;
@@ -26,6 +27,7 @@ import org.postgresql.ds.PGSimpleDataSource;
 final class HostsTest extends Fixture {
   private static final String READ_ONLY = "25006";
 
+  private final List<HikariDataSource> pools = new ArrayList<>();
   private final List<Function<String, Leases>> ways = List.of(
       url -> new Leases(url, null, null),
       url -> new Leases(simple(url)),
@@ -45,6 +47,7 @@ final class HostsTest extends Fixture {
   private HikariDataSource hikari(String url) {
     HikariDataSource pool = pool(2);
     pool.setJdbcUrl(url);
+    pools.add(pool);
     return pool;
   }
 
@@ -77,6 +80,33 @@ final class HostsTest extends Fixture {
   }
 
   @Test
+  void jobsShareTheConnectionsOfFullPrimary() throws Exception {
+    sql("CREATE ROLE crowded LOGIN");
+    closing(() -> sql("DROP ROLE crowded"));
+    Server standby = closing(Server.standby());
+    sql("ALTER ROLE crowded CONNECTION LIMIT 2");
+    String url = url("jobs", "crowded").replace("/jobs", ",127.0.0.1:" + standby.port + "/jobs");
+    for (String target : List.of("", "&targetServerType=primary")) {
+      for (Function<String, Leases> way : ways) {
+        await("SELECT count(*) = 0 FROM pg_stat_activity WHERE usename = 'crowded'");
+        runManyJobs(way.apply(url + target));
+        pools.forEach(HikariDataSource::close);
+      }
+    }
+  }
+
+  private void runManyJobs(Leases machine) throws Exception {
+    try (machine) {
+      assertTrue(machine.run("first", TTL, _ -> inThreads(8, thread -> {
+        for (int i = 0; i < 5; i++) {
+          assertTrue(machine.run("job " + thread, OPTIONS.once(UUID.randomUUID().toString()),
+              Lease::check));
+        }
+      })));
+    }
+  }
+
+  @Test
   void jobsSurviveSwitchover() throws Exception {
     Server old = closing(Server.primary());
     Server next = closing(Server.standbyOf(old));
@@ -98,15 +128,13 @@ final class HostsTest extends Fixture {
 
   @Test
   void jobsReachTheLastHostRightAfterItsPromotion() throws Exception {
-    assertTrue(leases.run("done", OPTIONS.once("key"), Lease::check));
     Server other = closing(Server.standby());
     Server next = closing(Server.standby("-c lease.failover_grace=0"));
     String url = Server.url(other, next);
     List<Leases> machines = ways.stream().map(way -> closing(way.apply(url))).toList();
     for (Leases machine : machines) {
-      // This leaves an idle session on a standby, and both hosts in the driver's cache.
+      // This leaves both hosts in the driver's cache as standbys.
       assertThrows(SQLException.class, () -> machine.run("job", TTL, NEVER));
-      assertFalse(machine.run("done", OPTIONS.once("key"), NEVER));
     }
     assertEquals(READ_ONLY, refusal(new Leases(url, null, null)));
     assertEquals("08001", refusal(new Leases(url + "&targetServerType=primary", null, null)));
