@@ -249,7 +249,7 @@ my %scenarios = (
 		$jobs->latest(held => 'running');
 		my $cancelled = $jobs->order(cancel => 'cancelled');
 		$s->within(1, $jobs->latest(end => 'cancelled') - $cancelled, 'a cancelled schedule ends');
-		$s->expect(!$jobs->clock(end => 'closed'), 'the other schedules go on');
+		$s->expect(!$jobs->clock(end => 'closed'), 'the other schedules go on') if $s->{language}{cancels};    # stop() of C++ ends all.
 		$jobs->close_leases;
 		$s->expect_is(states($s, 'running'), 'failed', 'the record of the interrupted job');
 		$jobs->ends('done', qw(cancelled closed running));
