@@ -4,7 +4,7 @@
 cmake_minimum_required(VERSION 3.25...4.4)
 project(pg_lease VERSION 1.12.0 LANGUAGES CXX)
 
-find_package(PostgreSQL REQUIRED)
+find_package(PostgreSQL 14 REQUIRED)
 find_package(Threads REQUIRED)
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)

@@ -7,11 +7,10 @@ using namespace std::chrono_literals;
 
 inline void report_daily(const pg_lease::Leases &leases,
                          const std::function<void(pg_lease::Lease &)> &report) {
-    pg_lease::Options daily;
-    daily.once_per = 24h;
+    pg_lease::Schedule daily(24h, 5); // up to five attempts
     daily.zone = "Europe/Berlin";
-    daily.wait = 2h;
-    leases.run("daily-report", daily, report);
+    daily.start = 3h;
+    leases.schedule("daily-report", daily, report);
 }
 
 // Each transaction commits before another process gets the lease, or it fails.

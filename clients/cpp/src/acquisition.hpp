@@ -244,7 +244,26 @@ private:
             release(); // A recovery period refuses even the holder.
         may_be_held_ =
             response.is_ok() ? !response.value.empty() : was_in_doubt || response.is_in_doubt();
+        if (response.is_missing())
+            unanswered_ = response.message;
+        else if (unanswered_ && response.is_ok() && !may_be_held_ && response.recovery_end == 0s)
+            return explained(std::move(response));
         return response;
+    }
+
+    // An unanswered attempt that is stuck in its commit refuses the later ones. Nobody runs the job
+    // then, so the call fails as in an outage, unless the lease is visibly taken.
+    Response explained(Response refusal) {
+        const auto is_taken = [this](Session &session) {
+            return session.query(sql::is_taken, {array_of(claim_.names), claim_.owner},
+                                 attempt_deadline(), &stop_);
+        };
+        if (components_.connections.with_session(new_request(), is_taken).is_true())
+            unanswered_.reset();
+        if (!unanswered_ || now() < until_)
+            return refusal;
+        may_be_held_ = true;
+        return no_response(*unanswered_);
     }
 
     bool may_poll(const Server &server) const {
@@ -258,12 +277,11 @@ private:
         return place_ ? place_->next_poll() : now();
     }
 
-    // Returns true as soon as this waiter may block, or false when its next poll is due. Behind a
-    // pooler it does not block by default, because that would occupy a server connection.
+    // Returns true as soon as this waiter may block, or false when its next poll is due.
     bool wait_for_permit_or_poll() {
         Waits &waits = components_.waits;
         const Instant due = std::min(until_, next_poll());
-        if (claim_.server->is_pooled && may_poll(*claim_.server) && waits.is_adaptive()) {
+        if (claim_.server->prefers_polling && may_poll(*claim_.server) && waits.is_adaptive()) {
             permit_.reset();
             wait_for(-1, due, &stop_);
             return false;
@@ -353,7 +371,7 @@ private:
     // new owner, because the release can continue in the background.
     void release() {
         claim_.token.reset(); // The token may belong to an earlier tenure.
-        Release release = {claim_, after(claim_.timeouts.ttl), /*owes_event=*/false};
+        Release release = {claim_, /*tenure=*/nullptr, /*owes_event=*/false};
         release.claim.keep.reset();
         if (!may_be_held_) {
             components_.releases.remove_place(std::move(release));
@@ -365,6 +383,7 @@ private:
         }
         claim_.owner = unique_owner();
         may_be_held_ = false;
+        unanswered_.reset();
         place_.reset();
     }
 
@@ -389,6 +408,8 @@ private:
     bool is_delayed_ = false;
     // The lease has been granted, or an attempt is in doubt.
     bool may_be_held_ = false;
+    // This is the error of an attempt without a response, which may still be in the way.
+    std::optional<std::string> unanswered_;
 };
 
 } // namespace pg_lease::detail

@@ -11,15 +11,19 @@ namespace pg_lease::detail {
 // their deadlines.
 class Clock {
 public:
+    explicit Clock(std::atomic<int> &tenure_count) : tenure_count_(tenure_count) {}
+
     void add(const std::shared_ptr<Tenure> &tenure) {
         std::unique_lock lock(mutex_);
         tenures_.insert(tenure);
+        tenure_count_ = static_cast<int>(tenures_.size());
         lock.unlock();
         timer_.schedule(tenure->deadline());
     }
     void remove(const std::shared_ptr<Tenure> &tenure) {
         const std::lock_guard guard(mutex_);
         tenures_.erase(tenure);
+        tenure_count_ = static_cast<int>(tenures_.size());
     }
     Tenures tenures() {
         const std::lock_guard guard(mutex_);
@@ -37,6 +41,7 @@ private:
         return std::max(next, now() + min_clock_interval);
     }
 
+    std::atomic<int> &tenure_count_;
     std::mutex mutex_;
     std::set<std::shared_ptr<Tenure>> tenures_;
     Timer timer_{[this] { return check_deadlines(); }};

@@ -3,7 +3,6 @@
 #pragma once
 
 #include "nesting.hpp"
-#include "renewer.hpp"
 #include "waits.hpp"
 
 namespace pg_lease::detail {
@@ -17,35 +16,32 @@ public:
           waits(limits.waits), records(std::max(1, limits.connections - 1)) {}
 
     const pid_t process = this_process();
-    std::atomic<int> tenure_count{0}; // This many tenures are between begin() and stop_renewing().
+    std::atomic<int> tenure_count{0}; // The clock watches this many tenures.
     Events events;
     Connections connections;
     Batches batches{connections};
     Waits waits;
-    Places places;
+    InProgress places;
+    InProgress scheduled_attempts;
     RecoveryPeriod recovery;
     Queue records; // This limits how many statements of runs may wait for a lock.
     Signal closing;
-    Clock clock;
+    Clock clock{tenure_count};
     Renewer renewer{connections, clock, events};
-    Releases releases{connections, batches, events};
+    Releases releases{connections, batches, renewer, events};
     Nesting nesting{clock, releases, events};
 
     // Starts to watch and renew a lease that has just been acquired.
     void begin(const std::shared_ptr<Tenure> &tenure) {
         const Uninterrupted no_cancel;
-        tenure_count++;
-        events.ensure_starter();
         events.emit("grant", tenure->claim, tenure->claim.began);
-        clock.add(tenure);
-        renewer.add(*tenure);
+        renewer.add(tenure);
         if (closing.is_set())
             tenure->lose(closed);
     }
 
     // Stops the renewals and releases the lease. `failure` is the detail of a failed run that is
-    // not recorded yet. In that case the renewals continue, and the record and the release follow
-    // in the background.
+    // not recorded yet. In that case the record and the release follow in the background.
     void end(const std::shared_ptr<Tenure> &tenure, std::optional<Duration> keep,
              const std::optional<std::string> &failure) {
         const Uninterrupted no_cancel;
@@ -53,18 +49,15 @@ public:
             return;
         const Finally last([&] { tenure->claim.log->end_call(); });
         const bool is_held = tenure->begin_release();
-        std::shared_ptr<Tenure> renewed; // If it is set, its deleter stops the renewals.
-        if (failure && !tenure->is_gone)
-            renewed.reset(tenure.get(), [this, tenure](Tenure *) { stop_renewing(tenure); });
-        else
-            stop_renewing(tenure);
+        renewer.remove(tenure);
         const Duration timeout = is_held ? release_timeout : lost_release_timeout;
         const Instant until = std::min(now() + timeout, tenure->expiry());
-        Release release = {tenure->claim, tenure->expiry(), is_held, tenure->fenced_transaction,
+        Release release = {tenure->claim, tenure, is_held, tenure->fenced_transaction,
                            tenure->acquired_by};
         release.claim.keep = keep;
-        if (renewed) {
-            release.failure = {*failure, std::move(renewed)};
+        if (failure && !tenure->is_gone) {
+            release.failure = failure;
+            release.renewals = renewer.resume(tenure);
             releases.postpone(std::move(release), Release::State::deferred);
         } else if (!tenure->is_gone && (is_held || now() < until)) {
             // A lost lease is released too, unless it has already expired.
@@ -78,8 +71,9 @@ public:
     }
 
     // Signals the loss of all leases, but leaves their release to their holders. It blocks for up
-    // to the cleanup timeout for waiters to remove their places, one close timeout for deferred
-    // releases, and another for on_event. It also writes the logs, for which there is no timeout.
+    // to the cleanup timeout for waiters to remove their places, and one close timeout each for
+    // scheduled jobs, deferred releases and on_event. It also writes the logs, for which there is
+    // no timeout.
     void close() {
         closing.set();
         const Tenures held = clock.tenures();
@@ -87,7 +81,8 @@ public:
             tenure->signal_loss(closed);
         for (const auto &tenure : held)
             tenure->claim.log->write();
-        places.drain();
+        places.drain(cleanup_timeout);
+        scheduled_attempts.drain(close_timeout);
         releases.drain();
         close_idle();
         events.drain();
@@ -95,11 +90,6 @@ public:
     }
 
 private:
-    void stop_renewing(const std::shared_ptr<Tenure> &tenure) {
-        clock.remove(tenure);
-        tenure_count--;
-    }
-
     // Closes idle connections, and lets the threads exit that have nothing left to do.
     void close_idle() {
         connections.close();

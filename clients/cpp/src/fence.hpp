@@ -12,11 +12,8 @@ namespace pg_lease::detail {
 
 // Returns whether the next statement would be a transaction by itself.
 inline bool is_in_autocommit(const PGconn *connection) {
-#ifdef LIBPQ_HAS_PIPELINING
-    if (PQpipelineStatus(connection) != PQ_PIPELINE_OFF)
-        return false;
-#endif
-    return PQtransactionStatus(connection) == PQTRANS_IDLE;
+    return PQpipelineStatus(connection) == PQ_PIPELINE_OFF &&
+           PQtransactionStatus(connection) == PQTRANS_IDLE;
 }
 
 // Returns a successful response. Otherwise throws Lost if the lease is lost, or else the error.

@@ -5,6 +5,7 @@
 #include "lease.hpp"
 #include "libstdcxx.hpp"
 #include "pending.hpp"
+#include "schedule.hpp"
 
 namespace pg_lease {
 
@@ -56,8 +57,11 @@ public:
     // then continues in the background for up to an hour, during which the lease stays held.
     bool run(const Names &names, const Options &options,
              const std::function<void(Lease &)> &work) const {
-        if (detail::Run::is_requested(options))
-            return run_once(names, options, work);
+        if (detail::Run::is_requested(options)) {
+            const auto shared = open();
+            detail::Run job(shared->components(), names, options);
+            return run_once(shared, names, options, job, work);
+        }
         std::optional<Lease> lease = obtain_for_job(open(), names, options, nullptr);
         if (!lease)
             return false;
@@ -73,6 +77,28 @@ public:
     bool run(const Names &names, const Options &options, Work work) const {
         return run(names, options,
                    [&](Lease &lease) { detail::await_result(std::invoke(work, lease)); });
+    }
+
+    // Runs `work` once in each period, in one of the processes that call this, and retries it after
+    // a failure. If the current period is still due, as it is for a new job, it runs immediately.
+    //
+    // It blocks, so give it a thread. It returns after stop(), which lets a running job finish, or
+    // after close(), which tells the job to stop and records it as failed. Errors are logged. Only
+    // those that no retry can cure, such as an unknown zone, throw Error if they come at the start.
+    void schedule(const std::string &name, const Schedule &options,
+                  const std::function<void(Lease &)> &work) const {
+        const auto shared = open();
+        detail::Scheduler(*shared, name, options, [&](const Options &each, detail::Run &job) {
+            run_once(shared, name, each, job, work);
+        }).loop();
+    }
+
+    // Waits for the futures that `work` returns, as run() does.
+    template <class Work>
+    requires detail::Unfinished<std::invoke_result_t<Work &, Lease &>>
+    void schedule(const std::string &name, const Schedule &options, Work work) const {
+        schedule(name, options,
+                 [&](Lease &lease) { detail::await_result(std::invoke(work, lease)); });
     }
 
     // Acquires the lease, or returns an empty result if it is not available.
@@ -93,15 +119,15 @@ public:
         return query("SELECT pg_catalog.unnest((" + names + "))", {owner}).or_throw().cells;
     }
 
-    // Cancels all current and future waiters and delayed jobs, without affecting held leases. It is
-    // safe to call from a signal handler.
+    // Cancels all current and future waiters, delayed jobs and schedules, without affecting held
+    // leases. It is safe to call from a signal handler.
     void stop() const noexcept { shared_->stop.set(); }
 
-    // Cancels all waiters, and signals the loss of every held lease. Each lease stays held on the
-    // server until its Lease is released or destroyed. Blocks for up to 1 s while polling waiters
-    // leave the queue, up to 5 s for deferred releases, such as those behind a fence, and up to 5 s
-    // more for on_event, and then writes any pending warnings. Later attempts to acquire a lease
-    // throw Error.
+    // Cancels all waiters and schedules, and signals the loss of every held lease. Each lease stays
+    // held on the server until its Lease is released or destroyed. Blocks for up to 1 s while
+    // polling waiters leave the queue, and for up to 5 s each for scheduled jobs to stop, for
+    // deferred releases, such as those behind a fence, and for on_event. It then writes any pending
+    // warnings. Later attempts to acquire a lease throw Error.
     void close() const {
         shared_->is_closed = true;
         stop();
@@ -150,10 +176,9 @@ private:
         return std::nullopt;
     }
 
-    bool run_once(const Names &names, const Options &options,
-                  const std::function<void(Lease &)> &work) const {
-        const auto shared = open();
-        detail::Run job(shared->components(), names, options);
+    static bool run_once(const std::shared_ptr<detail::Shared> &shared, const Names &names,
+                         const Options &options, detail::Run &job,
+                         const std::function<void(Lease &)> &work) {
         std::optional<Lease> held = obtain_for_job(shared, names, options, &job);
         if (!held)
             return false;
@@ -162,9 +187,9 @@ private:
         const auto tenure = scope.tenure;
         scope.keep.reset();
         scope.run_key = *job.key;
-        scope.run_attempt = job.start(*tenure);
-        if (scope.run_attempt == 0)
+        if (!job.start(*tenure))
             return false;
+        scope.run_attempt = job.number;
         scope.keep = tenure->claim.keep;
         const auto fail = [&](const char *detail) {
             scope.failure = job.record_failure(*tenure, detail, scope.is_finished.exchange(true));
@@ -178,7 +203,10 @@ private:
             fail("unknown exception");
             throw;
         }
-        const bool is_recorded = !scope.is_finished.exchange(true) && job.record_success(*tenure);
+        const bool is_finished_by_job = scope.is_finished.exchange(true);
+        const bool is_recorded = !is_finished_by_job && job.record_success(*tenure);
+        if (!is_recorded && job.is_interrupted(*tenure))
+            scope.failure = job.record_failure(*tenure, tenure->loss_message(), is_finished_by_job);
         lease.release();
         if (!is_recorded)
             job.warn_without_success(*tenure, detail::Log(options.log));

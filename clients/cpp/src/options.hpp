@@ -101,8 +101,8 @@ struct Limits {
     int connections = 4;
     // The number of connections on which waiters block. Additional waiters poll, and keep their
     // place in the queue. The default is four, and grows while the server uses less than half of
-    // max_connections, except under a CONNECTION LIMIT. Behind a pooler, leave it unset, so that
-    // all waiters poll. Before lease 1.11, a poll keeps no place, so four block there by default.
+    // max_connections, except under a CONNECTION LIMIT. Behind a pooler or with the hosted script,
+    // leave it unset, so that all waiters poll.
     std::optional<int> waits = std::nullopt;
 };
 
@@ -118,7 +118,7 @@ struct Options {
     // not have to cover the job. It is how long others wait after a crash.
     Duration ttl = std::chrono::seconds(30);
     // How long to wait for the lease. By default, acquire() waits forever, and the other calls do
-    // not wait. Give a daily or monthly job a wait, or an outage makes it miss its run.
+    // not wait. For a periodic job that must survive an outage, use schedule().
     OptionalDuration wait;
     // Keeps other owners out for this long after the acquisition, even if you release earlier.
     // It takes effect at the release, so use `once_per` if the limit must survive a crash.
@@ -142,6 +142,29 @@ struct Options {
     std::optional<std::string> once;
     // How many times the job may start for one period or key, until it succeeds.
     int attempts = 1;
+};
+
+// The options of schedule(). Those without a comment mean the same as in Options.
+struct Schedule {
+    // A crash or a shutdown during the job uses an attempt too, so allow several if it is safe to
+    // repeat the job.
+    template <class Count, class Unit>
+    Schedule(std::chrono::duration<Count, Unit> period, int attempts_per_period)
+        : once_per(*OptionalDuration(period)), attempts(attempts_per_period) {}
+
+    Duration once_per;
+    int attempts;
+    std::optional<std::string> zone;
+    OptionalDuration start;
+    // The pause before a failed or lost attempt is retried. The default is a tenth of the period or
+    // of `within`, up to five minutes.
+    OptionalDuration retry_after;
+    // No attempt starts later than this after the start of its period.
+    OptionalDuration within;
+    Duration ttl = Options().ttl;
+    OptionalDuration grace;
+    // Receives the warnings, and the errors of the job. By default they go to std::cerr.
+    std::function<void(const std::string &)> log;
 };
 
 } // namespace pg_lease

@@ -39,7 +39,7 @@ template <class Result> void await_result(Result &&result) {
             await_result(each);
     } else {
         static_assert(!Coroutine<Result>,
-                      "the callback of run() is a coroutine, which would not finish under the "
+                      "the callback is a coroutine, which would not finish under the "
                       "lease: wait for it inside an ordinary callback");
     }
 }

@@ -4,6 +4,7 @@
 // tried to remove its place.
 #pragma once
 
+#include "in_progress.hpp"
 #include "recovery.hpp"
 
 namespace pg_lease::detail {
@@ -36,32 +37,10 @@ inline std::vector<Response> read_poll_each(Response response, std::size_t count
     return responses;
 }
 
-// Counts the places of a process, so that close() can wait for their removal. Any thread may call
-// it, and mutex_ protects count_.
-class Places {
-public:
-    void add(int change) {
-        const std::lock_guard guard(mutex_);
-        count_ += change;
-        changed_.notify_all();
-    }
-
-    void drain() {
-        std::unique_lock lock(mutex_);
-        await(changed_, lock, now() + cleanup_timeout, nullptr, [this] { return count_ == 0; });
-    }
-
-private:
-    std::mutex mutex_;
-    std::condition_variable changed_;
-    int count_ = 0;
-};
-
 // The place that one waiter may have on the server. Only the waiter's thread uses it.
-class Place : NonCopyable {
+class Place {
 public:
-    explicit Place(Places &places) : places_(places) { places_.add(1); }
-    ~Place() { places_.add(-1); }
+    explicit Place(InProgress &places) : entry_(places) {}
 
     Instant next_poll() const { return next_poll_; }
 
@@ -80,7 +59,7 @@ public:
     }
 
 private:
-    Places &places_;
+    InProgress::Entry entry_;
     int position_ = 0;
     Instant moved_at_ = 0s;
     Instant next_poll_ = 0s;

@@ -3,8 +3,6 @@
 
 #include "response.hpp"
 
-#include <locale>
-
 namespace pg_lease::detail {
 
 // Moves the first column of an attempt or batch, which has the seconds that are left of a period,
@@ -12,14 +10,8 @@ namespace pg_lease::detail {
 inline Response with_recovery_end(Response response) {
     if (!response.is_ok())
         return response;
-    if (!response.value.empty()) {
-        std::istringstream text(response.value);
-        text.imbue(std::locale::classic());
-        double seconds = 0;
-        text >> seconds;
-        response.recovery_end =
-            now() + std::chrono::ceil<Duration>(std::chrono::duration<double>(seconds));
-    }
+    if (!response.value.empty())
+        response.recovery_end = now() + read_seconds(response.value);
     response.value = response.cells.at(1);
     return response;
 }

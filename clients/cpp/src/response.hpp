@@ -5,6 +5,7 @@
 #include "statements.hpp"
 
 #include <libpq-fe.h>
+#include <locale>
 #include <sstream>
 
 namespace pg_lease::detail {
@@ -15,6 +16,14 @@ inline std::string one_line(const char *message) {
     for (std::string word; words >> word;)
         line += (line.empty() ? "" : " ") + word;
     return line;
+}
+
+inline Duration read_seconds(const std::string &value) {
+    std::istringstream text(value);
+    text.imbue(std::locale::classic());
+    double seconds = 0;
+    text >> seconds;
+    return std::chrono::ceil<Duration>(std::chrono::duration<double>(seconds));
 }
 
 // The outcome of a statement. The library passes failures around as values, and throws only when
@@ -36,6 +45,15 @@ struct Response {
     std::shared_ptr<const Server> server = nullptr; // This describes the server that responded.
     Instant recovery_end = 0s; // It is zero unless an attempt came in a recovery period.
     int position = 0;          // It is zero unless a poll has kept a place in the queue.
+    std::vector<std::string> columns = {};
+
+    // Returns the value of that column in the first row, which is empty for NULL.
+    const std::string &field(std::string_view column) const {
+        const auto found = std::ranges::find(columns, column);
+        if (found == columns.end())
+            throw Error("the response lacks the column " + std::string(column));
+        return cells.at(static_cast<std::size_t>(found - columns.begin()));
+    }
 
     bool is_ok() const { return kind == Kind::ok; }
     bool is_missing() const { return kind == Kind::missing; }
@@ -77,6 +95,8 @@ inline Response read_result(const PGresult *result) {
     const ExecStatusType status = PQresultStatus(result);
     if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK) {
         Response response;
+        for (int column = 0; column < PQnfields(result); column++)
+            response.columns.emplace_back(PQfname(result, column));
         for (int row = 0; row < PQntuples(result); row++)
             for (int column = 0; column < PQnfields(result); column++)
                 response.cells.emplace_back(PQgetvalue(result, row, column));

@@ -3,7 +3,7 @@ find_package(Boost REQUIRED COMPONENTS unit_test_framework)
 set(CMAKE_CXX_STANDARD 23)
 add_compile_options(-Wall -Wextra -Wpedantic -Wshadow -Werror)
 
-set(sources callbacks.cpp calls.cpp failover.cpp overlap.cpp recipes.cpp troubles.cpp)
+set(sources callbacks.cpp calls.cpp failover.cpp overlap.cpp recipes.cpp schedule.cpp troubles.cpp)
 add_executable(tests ${sources})
 target_link_libraries(tests pqxx pg_lease Boost::unit_test_framework)
 

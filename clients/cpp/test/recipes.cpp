@@ -26,9 +26,13 @@ BOOST_AUTO_TEST_CASE(a_fenced_transaction_of_libpqxx_writes) {
     BOOST_CHECK(Database().sql("SELECT count(*) FROM invoice WHERE is_sent") == "3");
 }
 
-BOOST_AUTO_TEST_CASE(the_daily_job_waits_for_its_lease) {
+BOOST_AUTO_TEST_CASE(the_daily_job_waits_for_its_lease_and_finishes_after_stop) {
     Database().sql("SELECT lease_try('daily-report', 'crashed', '1 s')");
-    report_daily(Leases(), nothing);
+    const Leases leases;
+    report_daily(leases, [&](const Lease &lease) {
+        leases.stop();
+        lease.check();
+    });
     BOOST_CHECK_EQUAL(Database().sql("SELECT state FROM lease_runs"), "succeeded");
 }
 

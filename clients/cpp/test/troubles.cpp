@@ -3,6 +3,8 @@
 
 #include <future>
 
+#include <linux/filter.h>
+
 namespace {
 
 void until_blocked(const std::string &pattern) {
@@ -297,6 +299,33 @@ BOOST_AUTO_TEST_CASE(a_failure_is_recorded_after_a_lock_that_outlasts_the_ttl) {
     BOOST_CHECK_EQUAL(column("last_end", "job"), "released");
 }
 
+BOOST_AUTO_TEST_CASE(leases_behind_a_fence_are_renewed_until_their_release_without_a_loss) {
+    const Database db;
+    std::map<std::string, std::string> kinds;
+    {
+        const Leases leases("", {}, [&](const auto &event) {
+            if (event.kind != "renewal")
+                kinds[event.name] += event.kind + " ";
+        });
+        pg_lease::Options kept(3s);
+        kept.keep = 1h;
+        db.sql("BEGIN");
+        leases.acquire({"a", "b"}, 3s).fence(db.get());
+        leases.acquire("kept", kept).fence(db.get());
+        leases.run("by SQL", 3s, [&](const Lease &lease) {
+            db.sql("SELECT lease_fence('by SQL', " + std::to_string(lease.token()) + ")");
+        });
+        until("SELECT FROM leases HAVING bool_or(state <> 'held')"
+              " OR bool_and(renewed_at > acquired_at + interval '4 s')");
+        db.sql("COMMIT");
+    }
+    for (const char *const name : {"a", "b", "kept", "by SQL"}) {
+        BOOST_CHECK_EQUAL(column("last_end", name), "released");
+        BOOST_CHECK_EQUAL(kinds[name], "grant release ");
+    }
+    BOOST_CHECK_EQUAL(column("state", "kept"), "cooling");
+}
+
 // Runs enough jobs for their statements to be prepared.
 void run_often(const Leases &leases) {
     for (int i = 0; i < 12; i++)
@@ -353,6 +382,24 @@ BOOST_AUTO_TEST_CASE(stop_ends_a_prepare_that_hangs_and_leaves_no_grant) {
     leases.stop();
     BOOST_CHECK(jobs.wait_for(9s) == std::future_status::ready); // The attempt timeout is 10 s.
     BOOST_CHECK_NE(column("state", "job"), "held");
+}
+
+// During packet loss the cancel request hangs too, so the reset must not wait for it.
+BOOST_AUTO_TEST_CASE(an_attempt_that_the_kernel_could_resend_is_reset_during_its_cancel_request) {
+    const std::string cancel_request_code = "\x04\xd2\x16\x2e";
+    const Relay relay;
+    relay.start(std::stoi(PQport(Database().get())), cancel_request_code);
+    std::atomic<PGconn *> latest{nullptr};
+    const Leases leases([&] { return latest = PQconnectdb(relay.settings().c_str()); });
+    BOOST_CHECK(leases.run("first", 600s, nothing));
+    const std::string backend = std::to_string(PQbackendPID(latest));
+    sock_filter drop_all = BPF_STMT(BPF_RET, 0);
+    const sock_fprog filter = {1, &drop_all};
+    BOOST_REQUIRE(
+        setsockopt(PQsocket(latest), SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter) == 0);
+    BOOST_CHECK(leases.run("job", 3s, nothing));
+    eventually([&] { return relay.has_hung(); });
+    until("SELECT WHERE NOT EXISTS (SELECT FROM pg_stat_activity WHERE pid = " + backend + ")");
 }
 
 BOOST_AUTO_TEST_CASE(a_service_wins_over_the_defaults_of_the_library) {
