@@ -1,6 +1,7 @@
 #!/usr/bin/env perl
 # generate-statements.pl [--check]: copies statements.sql, which describes its own syntax, into each library, because a
-# library must build from its own folder. --check fails if a copy is out of date.
+# library must build from its own folder. It does the same with leasectl/statements.sql, for leasectl. --check fails if a
+# copy is out of date.
 use strict;
 use warnings;
 use autodie;
@@ -13,6 +14,8 @@ sub camel_case { my ($name) = @_; return $name =~ s/_(.)/\u$1/gr }
 sub quoted { my ($text) = @_; return '"' . $text =~ s/(["\\])/\\$1/gr . '"' }
 
 my $skip_strings = qr/'[^']*'(*SKIP)(*FAIL)/;
+my $operator = qr{(?<= )(?!=>)[-+*/<>=@|~#]+(?= )};
+my $end_of_operand = qr/,|=>|\b(?:AND|OR|WHEN|THEN|ELSE|SELECT|FROM|ON|WHERE|HAVING|BY|LIMIT|OFFSET)\b/;
 
 # The parser itself qualifies the types that are keywords.
 sub qualified_type { my ($type) = @_; return $type =~ /^(?:bigint|boolean|integer|interval)\b/ ? $type : "pg_catalog.$type" }
@@ -22,13 +25,32 @@ sub qualified
 	my ($sql) = @_;
 	$sql =~ s/$skip_strings|(?<![\w.])(?=pg_|[a-z]\w*\()/pg_catalog./g;
 	$sql =~ s/$skip_strings|::\K(\w+)/qualified_type($1)/ge;
-	return $sql =~ s{$skip_strings|(?<= )(?!=>)([-+*/<>=@|]+)(?= )}{OPERATOR(pg_catalog.$1)}gr;
+	return $sql =~ s/$skip_strings|($operator)/OPERATOR(pg_catalog.$1)/gr;
 }
+
+# Qualified operators all have the same precedence, so 1 + 2 * 3 would be 9. This takes the statement apart from the
+# innermost group outwards, and dies if an expression has two operators.
+sub require_parentheses
+{
+	my ($name, $sql) = @_;
+	my $opening = qr/[(\[]|\bCASE\b/;
+	my $closing = qr/[)\]]|\bEND\b/;
+	$sql = "( $sql )" =~ s/'[^']*'/'..'/gr;
+	while ($sql =~ s/$opening((?:(?!$opening|$closing).)*)$closing/{..}/)
+	{
+		/$operator.*$operator/ and die "$name: two operators need parentheses: $_\n" for split $end_of_operand, "$1";
+	}
+	return;
+}
+
+# A source can include the parts and statements of those that were read before it.
+my %parts;
 
 sub read_statements
 {
-	my (undef, @fields) = split /^-- (name|part): (\w+)(.*)\n/m, text_of('statements.sql');
-	my (%parts, @statements);
+	my ($source) = @_;
+	my (undef, @fields) = split /^-- (name|part): (\w+)(.*)\n/m, text_of($source);
+	my @statements;
 	while (my ($kind, $name, $signature, $sql) = splice @fields, 0, 4)
 	{
 		$sql = join ' ', split ' ', $sql =~ s/^--.*//gmr;
@@ -38,6 +60,7 @@ sub read_statements
 		my @names = $signature =~ /(\w+) /g;
 		my %types = $signature =~ /(\w+) ([^,)]+)/g;
 		$sql =~ /:$_\b/ or die "$name: the parameter $_ is not used\n" for @names;
+		require_parentheses($name, $sql);
 		push @statements, { name => $name, signature => $signature, names => \@names, types => \%types, sql => qualified($sql) };
 	}
 	return @statements;
@@ -88,26 +111,35 @@ Sql(String text, int... positions) {
 JAVA
 
 # Each file has its comment sign, its first lines, the function for a declaration, and its last lines.
-my %files = (
-	'cpp/src/sql.hpp' => [ '//', "#pragma once\n\n// clang-format off\nnamespace pg_lease::detail::sql {\n", \&cpp, "}\n// clang-format on\n" ],
+sub cpp_file { my ($namespace) = @_; return [ '//', "#pragma once\n\n// clang-format off\nnamespace $namespace {\n", \&cpp, "}\n// clang-format on\n" ] }
+my %libraries = (
+	'cpp/src/sql.hpp' => cpp_file('pg_lease::detail::sql'),
 	'go/lease/sql.go' => [ '//', "\npackage lease\n", \&go, '' ],
 	'java/src/main/java/pg_lease/Sql.java' => [ '//', "\npackage pg_lease;\n\nenum Sql {\n", \&java, $java_members ],
 	'node/lib/sql.js' => [ '//', "'use strict';\n", \&node, '' ],
 	'python/pg_lease/_db/sql.py' => [ '#', "# ruff: noqa: E501\n# fmt: off\n", \&python, '' ],
 );
 
-my @statements = read_statements();
-for my $path (sort keys %files)
+sub generate
 {
-	my ($comment, $head, $declare, $tail) = @{ $files{$path} };
-	my $text = join "\n", "$comment Code generated from clients/statements.sql. DO NOT EDIT.\n$head",
-	  map({ "$comment $_->{name}$_->{signature}\n" . $declare->($_) . "\n" } @statements), $tail || ();
-	if ("@ARGV" eq '--check')
+	my ($source, %files) = @_;
+	my @statements = read_statements($source);
+	for my $path (sort keys %files)
 	{
-		$text eq text_of($path) or die "clients/$path is out of date: run clients/generate-statements.pl\n";
-		next;
+		my ($comment, $head, $declare, $tail) = @{ $files{$path} };
+		my $text = join "\n", "$comment Code generated from clients/$source. DO NOT EDIT.\n$head",
+		  map({ "$comment $_->{name}$_->{signature}\n" . $declare->($_) . "\n" } @statements), $tail || ();
+		if ("@ARGV" eq '--check')
+		{
+			$text eq text_of($path) or die "clients/$path is out of date: run clients/generate-statements.pl\n";
+			next;
+		}
+		open my $file, '>', $path;
+		print $file $text;
+		close $file;
 	}
-	open my $file, '>', $path;
-	print $file $text;
-	close $file;
+	return;
 }
+
+generate('statements.sql', %libraries);
+generate('leasectl/statements.sql', 'leasectl/db/sql.hpp' => cpp_file('leasectl::sql'));

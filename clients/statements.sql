@@ -1,6 +1,6 @@
 -- The SQL that the client libraries send. After a change, run clients/generate-statements.pl, which copies it into each
--- library, and then clients/cpp/generate. doc/internals/libraries.md explains when a library sends what. leasectl uses a
--- few of these statements too, from the copy for C++.
+-- library, and then clients/cpp/generate. doc/internals/libraries.md explains when a library sends what. leasectl uses some
+-- of these statements from the copy for C++, and includes others in leasectl/statements.sql.
 --
 --   name: try_one(..)   begins a statement, and lists its parameters with their types. The SQL refers to them as :owner.
 --   part: limits        begins a piece of SQL, which later statements include as <limits>.
@@ -8,8 +8,8 @@
 --
 -- Invariant: no statement depends on search_path, or leaves a setting behind. The generator adds pg_catalog to functions,
 -- catalogs, types and operators, and casts the parameters, so that an application's overload is never chosen. For that,
--- write keywords in upper case and spaces around operators. Qualified operators all have the same precedence, so use
--- parentheses. test/server/basic/080_statements.pl checks the result.
+-- write keywords in upper case and spaces around operators. Qualified operators all have the same precedence, so the
+-- generator refuses two of them without parentheses. test/server/basic/080_statements.pl checks the result.
 --
 -- Everything here, except schedules, must also work with version 1.3 of the extension and of the hosted script.
 
@@ -83,8 +83,8 @@ SELECT CASE WHEN n.oid IS NULL THEN 'lease is not installed in this database:
             WHEN f.is_supported IS NOT TRUE THEN 'the database needs lease 1.3 or later:
                 run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql' END AS problem,
        quote_ident(n.nspname) AS schema, current_database() AS database, CURRENT_USER AS role, pg_backend_pid() AS pid,
-       <lacks> || f.denied_for_lease || format(' TO %I;', CURRENT_USER) AS refusal,
-       <lacks> || f.denied_for_run || format(' TO %I;', CURRENT_USER) AS run_refusal,
+       (<lacks> || f.denied_for_lease) || format(' TO %I;', CURRENT_USER) AS refusal,
+       (<lacks> || f.denied_for_run) || format(' TO %I;', CURRENT_USER) AS run_refusal,
        f.allowed @> '{lease_try_each, lease_release_each}' AS may_batch,
        f.is_hosted AND <may_release_async> AS may_release_async,
        f.allowed @> '{lease_poll, lease_try, lease_acquire}' AS may_poll_one,
@@ -298,16 +298,22 @@ SELECT @.lease_run_finish(:name, :token, :succeeded, :detail) IS NULL
 -- name: run_state(name text, key text, token bigint)
 SELECT state FROM @.lease_runs WHERE name = :name AND key = :key AND token = :token
 
--- name: run_is_pending(name text, key text, attempts integer, delay interval)
--- Returns whether a job that was refused after that delay should try again. It waits for the run of another key,
--- including its `keep`. A holder without a run gets a minute to start one, and its `keep` is a pause of the job. Neither
--- that nor an acquisition from before the call is awaited, because they would skip a job that is not delayed.
-SELECT @.lease_run_due(:name, :key, :attempts) AND COALESCE(
+-- part: job_awaits_turn
+-- Tests whether a delayed job that was refused should try again. The relation `job` has the `names` of its leases, and the
+-- time `due_at`. It waits for the run of another key, including its `keep`. A holder without a run gets a minute to start
+-- one, and its `keep` is a pause of the job. Neither that nor an acquisition from before `due_at` is awaited, because they
+-- would skip a job that is not delayed.
+COALESCE(
     (SELECT bool_and(r.key <> :key) FROM @.lease_runs AS r WHERE r.name = :name AND r.succeeded IS NULL AND r.state = 'running'),
-    NOT EXISTS (SELECT FROM @.leases AS l WHERE l.name = :name AND l.state = ANY ('{held,cooling}') AND (
-        l.acquired_at < (clock_timestamp() - :delay)
+    NOT EXISTS (SELECT FROM @.leases AS l WHERE l.name = ANY (job.names) AND l.state = ANY ('{held,cooling}') AND (
+        l.acquired_at < job.due_at
         OR (l.state = 'cooling' OR l.acquired_at < (clock_timestamp() - '1 min'::interval))
            AND NOT EXISTS (SELECT FROM @.lease_runs AS r WHERE r.name = :name AND r.started_at >= l.acquired_at))))
+
+-- name: run_is_pending(name text, key text, attempts integer, delay interval)
+-- Returns whether a job that was refused after that delay should try again.
+SELECT @.lease_run_due(:name, :key, :attempts) AND <job_awaits_turn>
+  FROM (SELECT ARRAY[:name], clock_timestamp() - :delay) AS job (names, due_at)
 
 -- name: nowait_condition()
 -- Makes the rest of the transaction fail with 55P03 instead of waiting for a lock. A timeout of 0 would mean forever.

@@ -172,8 +172,17 @@ $fence->query_safe(q{BEGIN; SELECT lease_fence('later', token) FROM leases WHERE
 $breaking = Lease::Ctl::start($node, 'break', 'later');
 ok(Lease::Ctl::wait_for(sub { $breaking->err =~ /\b$pid\b/ }), 'break: names the process that it waits for') if !$ENV{HOSTED};
 $fence->query_safe('COMMIT');
-$fence->quit;
 is($breaking->status, 0, 'break: succeeds after the fence');
+sql(q{SELECT lease_try('later', 'frozen', '1 h')});
+$fence->query_safe(q{BEGIN; SELECT lease_fence('later', token) FROM leases WHERE name = 'later'});
+sql(q{SELECT lease_renew('later', 'frozen', '1 ms')});
+$node->poll_query_until('postgres', q{SELECT state = 'expired' FROM leases WHERE name = 'later'}) or die 'the lease does not expire';
+$breaking = Lease::Ctl::start($node, 'break', 'later');
+Lease::Ctl::wait_for(sub { $breaking->err || $breaking->ends(0) });
+like($breaking->err, qr/\b$pid\b/, 'break: also waits for the fence of an expired lease');
+$fence->query_safe('COMMIT');
+$fence->quit;
+is($breaking->status . $breaking->out, qq{0"later" was made available\n}, 'break: does not call that lease available');
 
 # doctor
 sub doctor

@@ -17,15 +17,14 @@ my $dir = $node->basedir;
 # Returns status, output and messages in one text.
 sub leasectl { my (@args) = @_; return join '|', Lease::Ctl::run($node, @args) }
 
-my $too_old = 'leasectl: the database needs lease 1.3 or later: run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql';
+my $too_old = 'the database needs lease 1.3 or later: run ALTER EXTENSION lease UPDATE, or the current lease-hosted-plain.sql';
 for my $version ('1.0', '1.2')
 {
 	$look->must(qq{CREATE DATABASE "$version"});
-	$node->safe_psql($version, "CREATE EXTENSION lease VERSION '$version'; SELECT lease_try('old', 'me', '1 h')");
-	is(leasectl('-d', $version, split ' '), "69||$too_old\n", "version $version: $_ names the update")
-	  for 'run job echo ran', 'run job --wait forever echo ran', 'run job --once k echo ran', 'runs', 'watch job', 'reopen job';
-	like(leasectl('-d', $version, 'ls'), qr/^0\|.*^old +held/ms, "version $version: ls works");
-	like(leasectl('-d', $version, 'doctor'), qr/^ok +expired .*\|\z/ms, "version $version: doctor completes its checks");
+	$node->safe_psql($version, "CREATE EXTENSION lease VERSION '$version'");
+	is(leasectl('-d', $version, split ' '), "69||leasectl: $too_old\n", "version $version: $_ names the update")
+	  for 'run job echo ran', 'run job --wait forever echo ran', 'run job --once k echo ran', 'ls', 'runs', 'watch job', 'reopen job';
+	like(leasectl('-d', $version, 'doctor'), qr/\A1\|.*^warning +extension +\Q$too_old\E\n\|\z/ms, "version $version: so does doctor");
 	$node->safe_psql($version, q{ALTER EXTENSION lease UPDATE TO '1.3'});
 	is(leasectl('-d', $version, qw(run job --once k echo ran)), "0|ran\n|", "version $version: after an update to 1.3, a job runs");
 }

@@ -40,16 +40,17 @@ ok($grant, 'hosted: a hint names the GRANT');
 $node->safe_psql('hosted', $grant);
 
 my $risk = 'after a failover to an asynchronous standby, two owners may hold';
+my $dead = "may be dead, because it does not renew every 10 s; if it is alive, then $risk the lease";
 for my $form (qw(extension hosted))
 {
 	neglect($form);
 	my $exceeds = qr/because its TTL of 3600 s exceeds the recovery period of \S+/;
-	my ($remedy) = findings($form) =~ /\A1\nwarning: $risk "longer", $exceeds, and it is not renewed every 10 s \(2 leases are affected\); shorten the TTL, or (.*)\z/;
+	my ($remedy) = findings($form) =~ /\A1\nwarning: the holder of "longer" $dead, $exceeds \(2 leases are affected\); shorten the TTL, or (.*)\z/;
 	ok($remedy, "$form: a TTL above the period is a warning without renewals");
 	$node->safe_psql($form, q{SELECT lease_renew('longer', 'me', '1 h')});
-	like(findings($form), qr/\A1\nwarning: $risk "long", .*\nhint: $risk "longer" if its holder stops renewing/, "$form: a renewed lease does not hide another");
-	$node->safe_psql($form, q{SELECT lease_renew('long', 'me', '10 min')});
-	like(findings($form), qr/\A0\nhint: $risk "longer" if [^\n]*, $exceeds \(2 leases are affected\); shorten the TTL, or \Q$remedy\E\z/, "$form: renewed leases get a hint");
+	like(findings($form), qr/\A1\nwarning: the holder of "long" \N*\z/, "$form: a renewed lease does not hide another");
+	$node->safe_psql($form, q{SELECT lease_renew('long', 'me', '5 min')});
+	like(findings($form), qr/\A0\nok: \N*\z/, "$form: renewed leases get no hint");
 	apply($form, $remedy =~ s/3600/5/r);
 	like(findings($form), qr/\A1\nwarning: $risk "longer", $exceeds \(2/, "$form: unless the period is too short for a renewal");
 
@@ -60,6 +61,7 @@ for my $form (qw(extension hosted))
 	like(findings($form), qr/\A0\nok: /, "$form: but one day can be set");
 	$node->safe_psql($form, q{SELECT lease_release('day', 'other')});
 
+	neglect($form);
 	apply($form, $remedy);
 	like(findings($form), qr/\A0\nok: after a failover, the server grants no lease for (?:1h|01:00:00)\z/, 'and its remedy works');
 
@@ -77,7 +79,7 @@ for my $form (qw(extension hosted))
 	neglect($form);
 }
 my $synchronous = Lease::Node::standby_of($node, 'synchronous', synchronous => 1);
-like(findings($_), qr/\A0\nok: a synchronous standby .*\nhint: $risk "long", .* not renewed/, "$_: with a synchronous standby too, there is only a hint")
+like(findings($_), qr/\A0\nok: a synchronous standby .*\nhint: the holder of "long" $dead/, "$_: with a synchronous standby too, there is only a hint")
   for qw(extension hosted);
 $node->safe_psql('postgres', 'ALTER SYSTEM RESET synchronous_standby_names; SELECT pg_reload_conf()');
 $synchronous->stop;

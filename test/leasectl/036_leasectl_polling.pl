@@ -1,4 +1,5 @@
 # Behind a transaction pooler, leasectl run waits by polling with a place. It keeps its turn, and occupies no connection.
+# On the hosted script, it also polls on a direct connection.
 use strict;
 use warnings;
 use FindBin;
@@ -73,7 +74,7 @@ for my $case ([ one_pooled => \%direct, \%pooled, \%direct ], [ one_direct => \%
 	my ($name, @routes) = @$case;
 	hold($name);
 	my @runs = map { waiter($name, $_, $routes[$_]) } 0 .. 2;
-	is(queue($name, 'count(pid)'), scalar(grep { $_ == \%direct } @routes), "$name: only the direct waiters block");
+	is(queue($name, 'count(pid)'), $ENV{HOSTED} ? 0 : scalar(grep { $_ == \%direct } @routes), "$name: only direct waiters of the extension block");
 	release($name);
 	is(results(@runs) . ', ' . order($name), '0 0 0, 0 1 2', "$name: pooled and direct waiters form one queue");
 }
@@ -180,9 +181,10 @@ subtest 'a waiter that leaves' => sub {
 	is($unaware->status . lease('left', 'state'), '143free', 'and releases it if a signal comes first');
 
 	hold('left');
-	my ($killed, $next) = map { waiter('left', $_, \%pooled) } qw(killed next);
-	$killed->signal('KILL');
-	$killed->status;
+	my @killed = map { waiter('left', 'killed', $_) } \%pooled, $ENV{HOSTED} ? \%direct : ();
+	my $next = waiter('left', 'next', \%pooled);
+	$_->signal('KILL') for @killed;
+	$_->status for @killed;
 	release('left');
 	is(results($next) . ', ' . order('left'), '0, next', 'the place of a killed waiter lapses');
 };

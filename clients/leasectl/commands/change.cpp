@@ -3,6 +3,7 @@
 #include "leasectl/commands/commands.hpp"
 #include "leasectl/db/client.hpp"
 #include "leasectl/db/explain.hpp"
+#include "leasectl/db/statements.hpp"
 #include "leasectl/os/environment.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
@@ -52,10 +53,7 @@ Response send_change(Client &client, const CommandLine &line, const Change &chan
 // Returns false if the query fails, because a hint must not change the exit status.
 bool is_unknown_name(Client &client, const std::string &name) {
     try {
-        return client
-            .query("SELECT FROM @.leases WHERE name OPERATOR(pg_catalog.=) $1", {name},
-                   boot_now() + advice_timeout)
-            .empty();
+        return client.query(sql::find_name, {name}, boot_now() + advice_timeout).empty();
     } catch (const RequestError &) {
         return false;
     }
@@ -75,8 +73,8 @@ int report(Client &client, const CommandLine &line, const Change &change,
                 " in this database; to list the names, run: leasectl ls");
         return exit_no;
     }
-    for (const Row &row : response.rows)
-        print(quoted(row[0].value_or("")) + change.done + "\n");
+    for (const Record &row : response.rows)
+        print(quoted(row.value().value_or("")) + change.done + "\n");
     return exit_ok;
 }
 
@@ -92,36 +90,28 @@ int make_change(const CommandLine &line, const Change &change) {
     });
 }
 
-// Returns the query for a function that takes the name $1, and returns true after a change.
-std::string name_if(const std::string &call) {
-    return "SELECT $1::pg_catalog.text WHERE @." + call;
-}
-
-int make_available(const std::string &function, const char *nothing, const CommandLine &line) {
+int make_available(const std::string &function, const char *query, const char *nothing,
+                   const CommandLine &line) {
     const std::string &name = line.operands.front();
-    return make_change(line, {function,
-                              name_if(function + "($1)"),
-                              {name},
-                              " was made available",
-                              quoted(name) + nothing,
-                              name});
+    return make_change(
+        line, {function, query, {name}, " was made available", quoted(name) + nothing, name});
 }
 
 } // namespace
 
 int break_lease(const CommandLine &line) {
-    return make_available("lease_break", " was already available", line);
+    return make_available("lease_break", sql::break_lease, " was already available", line);
 }
 
 int reopen_lease(const CommandLine &line) {
-    return make_available("lease_reopen", " was not cooling", line);
+    return make_available("lease_reopen", sql::reopen, " was not cooling", line);
 }
 
 int hand_over_lease(const CommandLine &line) {
     const std::vector<std::string> &words = line.operands;
     refuse_line_break("--to", line.text("to").value_or(""));
     return make_change(line, {"lease_hand_over",
-                              name_if("lease_hand_over($1, $2, $3)"),
+                              sql::hand_over,
                               {words[0], words[1], line.text("to")},
                               " was handed over",
                               quoted(words[0]) + " was not handed over",
@@ -133,7 +123,7 @@ int release_all_leases(const CommandLine &line) {
     const std::string &owner = line.operands.front();
     return make_change(line,
                        {"lease_release_all",
-                        "SELECT pg_catalog.unnest(@.lease_release_all($1))",
+                        sql::release_owner,
                         {owner},
                         " was released",
                         "owner " + quoted(owner) + " has no lease that this role may release"});
@@ -142,12 +132,9 @@ int release_all_leases(const CommandLine &line) {
 int forget_key(const CommandLine &line) {
     const std::string &name = line.operands[0];
     const Value key = line.operands.size() > 1 ? line.operands[1] : Value();
-    const std::string newest =
-        std::string("SELECT key FROM @.lease_runs") + newest_runs_of_name + " LIMIT 1";
     return make_change(
         line, {objects_of_runs + ",lease_run_forget,lease_run_due,dist_lock_own_run",
-               "SELECT key FROM (SELECT COALESCE($2, (" + newest + ")) AS key OFFSET 0) AS k" +
-                   " WHERE CASE WHEN key IS NOT NULL THEN @.lease_run_forget($1, key) END",
+               sql::forget,
                {name, key},
                " of " + quoted(name) + " was forgotten, and can run again",
                quoted(name) + " has no run" + (key ? " for the key " + quoted(*key) : "")});

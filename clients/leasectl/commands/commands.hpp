@@ -5,13 +5,6 @@
 
 namespace leasectl {
 
-// Selects the runs of the name $1, the newest first. Only this form makes the planner use the index
-// of names: see sql/runs/table.sql.
-constexpr const char *newest_runs_of_name =
-    " WHERE name OPERATOR(pg_catalog.=) ANY (ARRAY[$1::pg_catalog.text])"
-    " AND started_at OPERATOR(pg_catalog.>) '-infinity'"
-    " ORDER BY name DESC, started_at DESC, token DESC";
-
 int list_leases(const CommandLine &line);
 int list_runs(const CommandLine &line);
 int list_waiters(const CommandLine &line);

@@ -2,6 +2,7 @@
 #include "leasectl/commands/commands.hpp"
 #include "leasectl/db/explain.hpp"
 #include "leasectl/db/reader.hpp"
+#include "leasectl/db/statements.hpp"
 #include "leasectl/os/exit_status.hpp"
 #include "leasectl/text/log.hpp"
 #include "leasectl/text/mistakes.hpp"
@@ -12,8 +13,6 @@ namespace leasectl {
 namespace {
 
 constexpr int default_run_limit = 100;
-
-const std::string is_named = " WHERE name OPERATOR(pg_catalog.=) $1";
 
 // Leaves out the random number of a default owner.
 std::string brief_owner(const std::string &owner) {
@@ -40,28 +39,15 @@ std::string brief_detail(const std::string &detail) {
 
 struct View {
     std::string objects; // the functions and views that the role needs
-    std::string select;
-    std::string of_name; // the end of the query for the name $1
-    std::string of_all;  // the same for all names
+    const char *of_name; // the query for one name
+    const char *of_all;
     std::vector<Column> columns;
-    Needs needs = Needs::supported_version;
 };
 
-// Returns times in ISO 8601, as to_json() does, and intervals in seconds. The view of version 1.0
-// has no notes.
 const View leases = {
     objects_of_leases,
-    "SELECT name, state, owner, COALESCE(owner, last_owner), token, role,"
-    " pg_catalog.to_json(acquired_at) OPERATOR(pg_catalog.#>>) '{}',"
-    " pg_catalog.to_json(renewed_at) OPERATOR(pg_catalog.#>>) '{}',"
-    " pg_catalog.to_json(expiry) OPERATOR(pg_catalog.#>>) '{}',"
-    " EXTRACT(epoch FROM remaining)::pg_catalog.float8, session_pid, waiters, grants, takeovers,"
-    " EXTRACT(epoch FROM min_margin)::pg_catalog.float8, last_owner, last_end,"
-    " EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) acquired_at)"
-    "::pg_catalog.float8, pg_catalog.to_jsonb(l) OPERATOR(pg_catalog.->>) 'note'"
-    " FROM @.leases AS l",
-    is_named,
-    " ORDER BY name",
+    sql::leases_of_name,
+    sql::all_leases,
     {{"name", Kind::text, Shown::always, Fit::cut_last},
      {"state", Kind::text},
      {"owner", Kind::text, Shown::in_json},
@@ -81,36 +67,21 @@ const View leases = {
      {"last_owner", Kind::text, Shown::in_json},
      {"last_end", Kind::text, Shown::in_json},
      {"age", Kind::seconds, Shown::in_table}, // time since the start of the last tenure
-     {"note", Kind::text, Shown::if_set, Fit::cut_first}},
-    Needs::any_version};
+     {"note", Kind::text, Shown::if_set, Fit::cut_first}}};
 
-const View waiters = {
-    "lease_waiters,lease_activity",
-    "SELECT name, kind, position, pid,"
-    " pg_catalog.to_json(since) OPERATOR(pg_catalog.#>>) '{}',"
-    " EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) since)"
-    "::pg_catalog.float8"
-    " FROM @.lease_waiters",
-    is_named + " ORDER BY kind, position, since, pid",
-    " ORDER BY name, kind, position, since, pid",
-    {{"name", Kind::text},
-     {"kind", Kind::text},
-     {"position", Kind::number},
-     {"pid", Kind::number},
-     {"since", Kind::text, Shown::in_json},
-     {"seconds", Kind::seconds}}};
+const View waiters = {"lease_waiters,lease_activity",
+                      sql::waiters_of_name,
+                      sql::all_waiters,
+                      {{"name", Kind::text},
+                       {"kind", Kind::text},
+                       {"position", Kind::number},
+                       {"pid", Kind::number},
+                       {"since", Kind::text, Shown::in_json},
+                       {"seconds", Kind::seconds}}};
 
 const View runs = {objects_of_runs,
-                   "SELECT name, key, attempt, state, token,"
-                   " pg_catalog.to_json(started_at) OPERATOR(pg_catalog.#>>) '{}',"
-                   " pg_catalog.to_json(finished_at) OPERATOR(pg_catalog.#>>) '{}',"
-                   " pg_catalog.to_char(started_at, 'YYYY-MM-DD HH24:MI:SSOF'),"
-                   " (EXTRACT(epoch FROM CASE WHEN state OPERATOR(pg_catalog.=) 'running'"
-                   "  THEN pg_catalog.clock_timestamp() ELSE finished_at END)"
-                   "  OPERATOR(pg_catalog.-) EXTRACT(epoch FROM started_at))::pg_catalog.float8,"
-                   " owner, detail FROM @.lease_runs",
-                   newest_runs_of_name,
-                   " ORDER BY started_at DESC, token DESC",
+                   sql::runs_of_name,
+                   sql::all_runs,
                    {{"name", Kind::text, Shown::always, Fit::cut_last},
                     {"key", Kind::text, Shown::always, Fit::cut_last},
                     {"attempt", Kind::number, Shown::always, Fit::dropped},
@@ -140,12 +111,14 @@ int list(const CommandLine &line, const View &view, int limit = 0) {
     ConnectionOptions connection = connection_options(line);
     const std::optional<Usec> period = line.duration("watch");
     const std::vector<Value> name(line.operands.begin(), line.operands.end());
-    const std::string sql = view.select + (name.empty() ? view.of_all : view.of_name) +
-                            (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
-    Client client(connection, view.needs);
+    const std::string query = (name.empty() ? view.of_all : view.of_name) +
+                              (limit > 0 ? " LIMIT " + std::to_string(limit) : "");
+    Client client(connection);
     Reader reader(client);
     const auto read_rows = [&](Usec deadline) {
-        std::vector<Row> rows = reader.query({sql, name}, deadline);
+        std::vector<Row> rows;
+        for (const Record &record : reader.query({query, name}, deadline))
+            rows.push_back(record.values());
         if (rows.empty() && !name.empty())
             refuse_line_break("the argument", *name.front());
         return rows;

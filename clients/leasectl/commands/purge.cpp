@@ -2,6 +2,7 @@
 #include "leasectl/commands/commands.hpp"
 #include "leasectl/db/client.hpp"
 #include "leasectl/db/explain.hpp"
+#include "leasectl/db/statements.hpp"
 #include "leasectl/text/log.hpp"
 #include "leasectl/text/mistakes.hpp"
 #include "leasectl/text/output.hpp"
@@ -17,44 +18,25 @@ struct Purge {
     bool keeps_last = true;
 };
 
-// The key of the last success of the name $2, if that run is older than $1.
-constexpr const char *old_success_query = R"(
-    SELECT key FROM (SELECT key, started_at FROM @.lease_runs
-                      WHERE name OPERATOR(pg_catalog.=) ANY (ARRAY[$2::pg_catalog.text])
-                        AND started_at OPERATOR(pg_catalog.>) '-infinity' AND state OPERATOR(pg_catalog.=) 'succeeded'
-                      ORDER BY name DESC, started_at DESC LIMIT 1) AS r
-     WHERE (started_at OPERATOR(pg_catalog.+) $1::pg_catalog.interval) OPERATOR(pg_catalog.<=) pg_catalog.now())";
-
-// These return the numbers of leases and of runs.
-Row purge_all(Client &client, const Purge &purge) {
-    return client.query("CALL @.lease_purge_all($1::pg_catalog.interval, $2, $3::pg_catalog.bool,"
-                        " NULL::pg_catalog.int8, NULL::pg_catalog.int8)",
-                        {purge.older_than, purge.name, purge.keeps_last ? "t" : "f"})[0];
-}
-
-Row purge_prefix(Client &client, const Purge &purge) {
-    return client.query(
-        "CALL @.lease_purge_prefix($1::pg_catalog.interval, $2, $3::pg_catalog.bool,"
-        " NULL::pg_catalog.int8, NULL::pg_catalog.int8)",
-        {purge.older_than, purge.prefix, purge.keeps_last ? "t" : "f"})[0];
-}
-
 // The user who purges a retired job would otherwise wonder why the job is still listed.
 void log_last_success(Client &client, const Purge &purge) {
-    for (const Row &run : client.query(old_success_query, {purge.older_than, purge.name}))
-        say("kept the last success of " + quoted(*purge.name) + ", for the key " + quoted(*run[0]) +
+    for (const Record &run : client.query(sql::old_success, {purge.older_than, purge.name}))
+        say("kept the last success of " + quoted(*purge.name) + ", for the key " +
+            quoted(*run.value()) +
             "; if the job will never run again, add --include-last to delete it");
 }
 
 int delete_rows(Client &client, const Purge &purge) {
-    const Row deleted = purge.prefix ? purge_prefix(client, purge) : purge_all(client, purge);
-    if (deleted[0] == "0" && deleted[1] == "0")
+    const Record deleted = client.query(purge.prefix ? sql::purge_prefix : sql::purge_all,
+                                        {purge.older_than, purge.prefix ? purge.prefix : purge.name,
+                                         purge.keeps_last ? "t" : "f"})[0];
+    if (deleted["leases"] == "0" && deleted["runs"] == "0")
         refuse_line_break(purge.prefix ? "--prefix" : "the name",
                           purge.prefix.value_or(purge.name.value_or("")));
-    const std::string runs = counted(std::stoull(*deleted[1]), "run");
+    const std::string runs = counted(std::stoull(*deleted["runs"]), "run");
     print("deleted " +
           (purge.name ? runs + " of " + quoted(*purge.name)
-                      : counted(std::stoull(*deleted[0]), "lease") + " and " + runs) +
+                      : counted(std::stoull(*deleted["leases"]), "lease") + " and " + runs) +
           "\n");
     if (purge.name && purge.keeps_last)
         log_last_success(client, purge);

@@ -80,8 +80,8 @@ void Client::handle_signals() {
             "to check, run: leasectl ls");
 }
 
-std::vector<Row> Client::query(const std::string &sql, const std::vector<Value> &parameters,
-                               Usec deadline) {
+std::vector<Record> Client::query(const std::string &sql, const std::vector<Value> &parameters,
+                                  Usec deadline) {
     Response response = exec(sql, parameters, deadline);
     if (!response.ok)
         throw RequestError(response);

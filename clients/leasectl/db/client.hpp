@@ -16,7 +16,7 @@ struct RequestError : Failure {
     bool is_final; // the same request would fail again
 };
 
-// What a command needs of the lease functions. Operators can inspect any database.
+// What a command needs of the lease functions. Only doctor accepts an unsupported database.
 enum class Needs { nothing, any_version, supported_version };
 
 class Client {
@@ -28,8 +28,8 @@ public:
 
     // Both throw RequestError, which has the exit status, or Failure if the database is too old.
     void connect(); // does nothing if the session is open
-    std::vector<Row> query(const std::string &sql, const std::vector<Value> &parameters = {},
-                           Usec deadline = never);
+    std::vector<Record> query(const std::string &sql, const std::vector<Value> &parameters = {},
+                              Usec deadline = never);
 
     // Returns SQL errors as responses. Throws RequestError only if the connection is lost, or if no
     // response comes by `deadline`. Cancels the statement if it is still running at `cancel_at`.

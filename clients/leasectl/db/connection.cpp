@@ -10,6 +10,8 @@
 #include <mutex>
 #include <utility>
 
+#include <sys/socket.h>
+
 namespace leasectl {
 
 namespace {
@@ -184,6 +186,12 @@ void abandon(PGconn *connection) {
     });
     if (!started)
         PQfinish(connection);
+}
+
+void reset(PGconn *connection) {
+    const linger no_linger = {.l_onoff = 1, .l_linger = 0};
+    setsockopt(PQsocket(connection), SOL_SOCKET, SO_LINGER, &no_linger, sizeof no_linger);
+    PQfinish(connection);
 }
 
 void cancel(PGconn *connection) {

@@ -62,6 +62,9 @@ private:
 // Cancels the current statement of a connection and closes it, in the background.
 void abandon(PGconn *connection);
 
+// Closes a connection with a TCP reset, so that the kernel does not resend what it still holds.
+void reset(PGconn *connection);
+
 // Cancels the current statement of a connection, in the background.
 void cancel(PGconn *connection);
 

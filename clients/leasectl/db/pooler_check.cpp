@@ -1,26 +1,10 @@
 #include "leasectl/db/pooler_check.hpp"
 
+#include "leasectl/db/statements.hpp"
+
 #include <unistd.h>
 
 namespace leasectl {
-
-namespace {
-
-// Also returns true if the server cannot know. A standby does not list the sessions of its primary.
-// Settings can also hide statements, or cut off the marker, which is within the first 255 bytes.
-// The query notices that from its own entry. It first undoes SET ROLE, because only the role that
-// has logged in sees its statements, and CASE guarantees that order.
-constexpr const char *query = R"(
-    SELECT CASE WHEN current_user OPERATOR(pg_catalog.=) session_user
-                  OR pg_catalog.set_config('role', 'none', true) IS NOT NULL
-           THEN pg_catalog.pg_is_in_recovery() OR EXISTS (
-               SELECT FROM pg_catalog.pg_stat_activity
-                WHERE CASE WHEN pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()
-                           THEN pg_catalog.length(query) OPERATOR(pg_catalog.<) 255
-                           ELSE state OPERATOR(pg_catalog.=) 'active'
-                                AND pg_catalog.strpos(query, $1) OPERATOR(pg_catalog.>) 0 END) END)";
-
-} // namespace
 
 PoolerCheck::PoolerCheck(ConnectionOptions &options) : session_(options, response_timeout) {}
 
@@ -50,7 +34,7 @@ std::optional<std::string> PoolerCheck::advance() {
     if (session_.state() == Session::State::closed && now >= check_at_)
         session_.open();
     if (session_.state() == Session::State::idle)
-        session_.send({query, {marker_}}, now + response_timeout);
+        session_.send({sql::may_be_running, {marker_}}, now + response_timeout);
     return std::nullopt;
 }
 

@@ -24,7 +24,7 @@ public:
     explicit Reader(Client &client) : client_(client) {}
 
     // Like Client::query(), this keeps waiting for a lock until `deadline`.
-    std::vector<Row> query(const Statement &statement, Usec deadline = never);
+    std::vector<Record> query(const Statement &statement, Usec deadline = never);
 
     // Like Client::exec(), but throws LockTimeout after waiting doctor_lock_timeout for a lock.
     Response exec_or_give_up(const Statement &statement, SearchPath path = SearchPath::unchanged);

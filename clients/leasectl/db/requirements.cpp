@@ -4,11 +4,13 @@
 
 namespace leasectl {
 
+bool has_supported_version(const Session &session) {
+    return session.has("lease_try_each");
+}
+
 void require_supported_version(const Session &session) {
-    if (!session.has("lease_try_each"))
-        throw Failure(exit_unavailable,
-                      "the database needs lease 1.3 or later: run ALTER EXTENSION "
-                      "lease UPDATE, or the current lease-hosted-plain.sql");
+    if (!has_supported_version(session))
+        throw Failure(exit_unavailable, how_to_get_supported_version);
 }
 
 void require_privileges(const Session &session, const std::vector<std::string> &objects) {

@@ -9,6 +9,12 @@
 
 namespace leasectl {
 
+inline constexpr const char *how_to_get_supported_version =
+    "the database needs lease 1.3 or later: run ALTER EXTENSION lease UPDATE, or the current "
+    "lease-hosted-plain.sql";
+
+bool has_supported_version(const Session &session);
+
 // Both throw Failure.
 void require_supported_version(const Session &session);
 void require_privileges(const Session &session, const std::vector<std::string> &objects);

@@ -1,6 +1,7 @@
 #include "leasectl/db/session.hpp"
 
 #include "leasectl/db/address.hpp"
+#include "leasectl/db/statements.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 
@@ -16,48 +17,14 @@ namespace leasectl {
 
 namespace {
 
-// Finds the schema of the extension, or else that of the hosted script, whose functions belong to
-// the owner of lease_internal. If neither exists, search_path may lead to functions of another
-// script. Also lists the functions, and those objects that the role may not use, and reads the
-// clock.
-constexpr const char *schema_columns =
-    "SELECT pg_catalog.quote_ident(n.nspname), pg_catalog.pg_backend_pid(),"
-    " e.extnamespace IS NOT NULL,"
-    " (SELECT pg_catalog.string_agg(f.proname, ' ') FROM pg_catalog.pg_proc AS f"
-    "  WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid"
-    "  AND f.proname OPERATOR(pg_catalog.~) '^lease[a-z_]*$'),"
-    " (SELECT pg_catalog.string_agg(denied.name, ' ') FROM ("
-    "  SELECT f.proname FROM pg_catalog.pg_proc AS f"
-    "  WHERE f.pronamespace OPERATOR(pg_catalog.=) n.oid"
-    "  AND f.proname OPERATOR(pg_catalog.~) '^lease[a-z_]*$' GROUP BY f.proname"
-    "  HAVING NOT pg_catalog.bool_or(pg_catalog.has_function_privilege(f.oid, 'EXECUTE'))"
-    "  UNION ALL SELECT v.relname FROM pg_catalog.pg_class AS v"
-    "  WHERE v.relnamespace OPERATOR(pg_catalog.=) n.oid"
-    "  AND v.relname OPERATOR(pg_catalog.=) 'dist_lock_held_run'"
-    "  AND NOT (pg_catalog.has_table_privilege(v.oid, 'SELECT')"
-    "   AND pg_catalog.has_table_privilege(v.oid, 'UPDATE'))) AS denied (name)),"
-    " EXTRACT(epoch FROM pg_catalog.statement_timestamp())";
-constexpr const char *schema_source =
-    " FROM (SELECT 1) AS one LEFT JOIN pg_catalog.pg_extension AS e"
-    "  ON e.extname OPERATOR(pg_catalog.=) 'lease'"
-    " JOIN pg_catalog.pg_namespace AS n ON n.oid OPERATOR(pg_catalog.=) COALESCE(e.extnamespace,"
-    " (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS i"
-    "  ON i.nspowner OPERATOR(pg_catalog.=) p.proowner"
-    "  WHERE i.nspname OPERATOR(pg_catalog.=) 'lease_internal'"
-    "  AND p.proname OPERATOR(pg_catalog.=) 'lease_try'"
-    "  AND 'search_path=lease_internal, pg_temp' OPERATOR(pg_catalog.=) ANY (p.proconfig) LIMIT 1),"
-    " (SELECT p.pronamespace FROM pg_catalog.pg_proc AS p WHERE p.oid OPERATOR(pg_catalog.=)"
-    "  pg_catalog.to_regprocedure('lease_try(pg_catalog.text,pg_catalog.text,interval)')))";
-
-// An SQL_ASCII database may contain bytes that the server would refuse to send as UTF-8. Other
-// databases get no set_config, because RDS Proxy pins a connection that has sent it.
 std::string schema_query(const PGconn *connection, bool with_port) {
     const char *encoding = PQparameterStatus(connection, "server_encoding");
-    const bool is_raw = encoding != nullptr && std::string(encoding) == "SQL_ASCII";
-    return std::string(schema_columns) +
-           (with_port ? ", pg_catalog.inet_client_port()" : ", NULL") +
-           (is_raw ? ", pg_catalog.set_config('client_encoding', 'SQL_ASCII', false)" : "") +
-           schema_source;
+    std::string columns = "i.*";
+    if (with_port)
+        columns += std::string(", ") + sql::client_port_column;
+    if (encoding != nullptr && std::string(encoding) == "SQL_ASCII")
+        columns += std::string(", ") + sql::raw_encoding_column;
+    return "SELECT " + columns + " FROM (" + sql::describe_installation + ") AS i";
 }
 
 // Returns no value for a Unix-domain socket, like inet_client_port().
@@ -100,12 +67,20 @@ void log_notice(const ConnectionOptions &options, const PGresult *result, const 
     say(line);
 }
 
-bool reports_synchronization([[maybe_unused]] const PGresult *result) {
-#ifdef LIBPQ_HAS_PIPELINING
-    return PQresultStatus(result) == PGRES_PIPELINE_SYNC;
-#else
-    return false;
-#endif
+std::vector<Record> read_rows(const PGresult *result) {
+    const auto columns = std::make_shared<std::vector<std::string>>();
+    for (int j = 0; j < PQnfields(result); j++)
+        columns->emplace_back(PQfname(result, j));
+    std::vector<Record> rows;
+    for (int i = 0; i < PQntuples(result); i++) {
+        Row row(columns->size());
+        for (int j = 0; j < PQnfields(result); j++)
+            if (!PQgetisnull(result, i, j))
+                row[static_cast<std::size_t>(j)].emplace(
+                    PQgetvalue(result, i, j), static_cast<std::size_t>(PQgetlength(result, i, j)));
+        rows.emplace_back(columns, std::move(row));
+    }
+    return rows;
 }
 
 Response read_result(const PGresult *result) {
@@ -126,17 +101,7 @@ Response read_result(const PGresult *result) {
             "load_external_function")
             response.hint = how_to_reload_library;
     }
-    for (int i = 0; i < PQntuples(result); i++) {
-        Row row;
-        for (int j = 0; j < PQnfields(result); j++) {
-            if (PQgetisnull(result, i, j))
-                row.emplace_back();
-            else
-                row.emplace_back(std::string(PQgetvalue(result, i, j),
-                                             static_cast<std::size_t>(PQgetlength(result, i, j))));
-        }
-        response.rows.push_back(std::move(row));
-    }
+    response.rows = read_rows(result);
     return response;
 }
 
@@ -183,6 +148,8 @@ void Session::close() {
     if (connection_ != nullptr) {
         if (state_ == State::idle || PQstatus(connection_) != CONNECTION_OK)
             PQfinish(connection_);
+        else if (state_ == State::busy && statement_.is_attempt)
+            reset_attempt();
         else
             abandon(connection_);
     }
@@ -193,6 +160,16 @@ void Session::close() {
     is_committing_ = false;
     deadline_ = never;
     state_ = State::closed;
+}
+
+// After an ordinary close, the kernel would keep resending the attempt, which could then acquire
+// the lease after the run has released it. Other statements, such as a release, should still
+// arrive.
+void Session::reset_attempt() {
+    cancel(connection_);
+    if (is_pooled()) // a pooler ignores the cancel request of a client that has gone
+        finish_canceling();
+    reset(connection_);
 }
 
 void Session::take_over(Session &other) {
@@ -233,20 +210,16 @@ void Session::transmit(const std::string &sql, const std::vector<Value> &paramet
     notices_.clear();
     sent_at_ = boot_now();
     deadline_ = deadline;
-#ifdef LIBPQ_HAS_PIPELINING
     // In a pipeline, the server commits only when the client synchronizes.
     if (commit == Commit::after_next)
         PQenterPipelineMode(connection_);
-#endif
     // The next advance() reports a failure.
     broken_ = PQsendQueryParams(connection_, sql.c_str(), static_cast<int>(values.size()), nullptr,
                                 values.data(), nullptr, nullptr, 0) == 0;
-#ifdef LIBPQ_HAS_PIPELINING
     if (commit == Commit::after_next)
         broken_ = broken_ || PQsendFlushRequest(connection_) == 0;
     else if (PQpipelineStatus(connection_) != PQ_PIPELINE_OFF)
         synchronize();
-#endif
     flushed_ = broken_ || PQflush(connection_) == 0;
 }
 
@@ -317,16 +290,17 @@ std::optional<Response> Session::handle_schema(const Response &schema) {
     Response failure = schema;
     if (schema.ok && (!schema.rows.empty() || !needs_functions_)) {
         if (!schema.rows.empty()) {
-            const Row &found = schema.rows[0];
-            backend_.schema = *found[0];
+            const Record &found = schema.rows[0];
+            backend_.schema = *found["schema"];
             // A pooler does not tell its clients the process ID of the server. A TCP proxy does,
             // but connects to the server from a port of its own.
-            backend_.is_pooled = *found[1] != std::to_string(PQbackendPID(connection_));
-            backend_.is_proxied = backend_.is_pooled || found[6] != local_port(connection_);
-            backend_.is_extension = found[2] == "t";
-            backend_.functions = read_words(found[3].value_or(""));
-            backend_.denied = read_words(found[4].value_or(""));
-            backend_.opened_at = *found[5];
+            const Value port = may_read_port_ ? found["port"] : Value();
+            backend_.is_pooled = *found["pid"] != std::to_string(PQbackendPID(connection_));
+            backend_.is_proxied = backend_.is_pooled || port != local_port(connection_);
+            backend_.is_extension = found["is_extension"] == "t";
+            backend_.functions = read_words(found["functions"].value_or(""));
+            backend_.denied = read_words(found["denied"].value_or(""));
+            backend_.opened_at = *found["opened_at"];
         }
         state_ = State::idle;
         return std::nullopt;
@@ -371,7 +345,7 @@ void Session::explain_missing(Response &response) const {
 std::optional<Response> Session::collect() {
     while (PQisBusy(connection_) == 0) {
         PGresult *result = PQgetResult(connection_);
-        const bool is_synchronized = reports_synchronization(result);
+        const bool is_synchronized = PQresultStatus(result) == PGRES_PIPELINE_SYNC;
         if (result != nullptr && !is_synchronized) {
             if (!has_pending_ || pending_.ok)
                 pending_ = read_result(result);
@@ -397,7 +371,6 @@ Response Session::finish() {
     return std::move(pending_);
 }
 
-#ifdef LIBPQ_HAS_PIPELINING
 // Returns false if results of the same transaction follow. An error ends the transaction
 // immediately.
 bool Session::is_complete(bool is_synchronized) {
@@ -415,11 +388,6 @@ void Session::synchronize() {
     is_committing_ = true;
     broken_ = broken_ || PQpipelineSync(connection_) == 0;
 }
-#else
-bool Session::is_complete(bool) {
-    return true;
-}
-#endif
 
 Response Session::give_up(const std::string &reason) {
     Response response;

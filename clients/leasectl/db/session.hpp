@@ -1,10 +1,10 @@
 // One non-blocking connection, used only by the main thread. It sends one statement at a time, and
 // closes the connection if the response misses its deadline.
-// Invariant: advance() never blocks.
+// Invariant: advance() never blocks, except briefly when it gives up an attempt behind a pooler.
 #pragma once
 
 #include "leasectl/db/connection.hpp"
-#include "leasectl/text/row.hpp"
+#include "leasectl/db/record.hpp"
 
 #include <optional>
 #include <set>
@@ -20,13 +20,13 @@ struct Response {
     std::string sqlstate;
     std::string error; // one line
     std::string hint;
-    std::vector<Row> rows;
+    std::vector<Record> rows;
 
     std::string with_hint() const {
         return hint.empty() ? error
                             : error.substr(0, error.find_last_not_of('.') + 1) + ". " + hint;
     }
-    bool is_true() const { return ok && rows.size() == 1 && rows[0][0] == "t"; }
+    bool is_true() const { return ok && rows.size() == 1 && rows[0].value() == "t"; }
 };
 
 struct Notice {
@@ -37,14 +37,15 @@ struct Notice {
 // When the transaction of a statement commits.
 enum class Commit {
     immediate,
-    after_next, // with the next statement; needs libpq 14, or else commits immediately
+    after_next, // with the next statement
 };
 
 struct Statement {
     std::string sql; // "@." stands for the schema of the functions
     std::vector<Value> parameters;
     Commit commit = Commit::immediate;
-    bool is_quiet = false; // the session does not print the warnings of this statement
+    bool is_quiet = false;   // the session does not print the warnings of this statement
+    bool is_attempt = false; // it can acquire a lease, or commit an acquisition
 };
 
 inline constexpr const char *how_to_install =
@@ -79,12 +80,10 @@ public:
 
     // The schema of the lease functions as a quoted identifier. Empty: the database has none.
     const std::string &schema() const { return backend_.schema; }
-    // Returns true if the schema had this function when the session was opened. Older versions of
-    // the extension have fewer functions.
+    // Returns true if the schema had this function when the session was opened.
     bool has(const std::string &function) const { return backend_.functions.contains(function); }
     // Returns true if the role then lacked a privilege on this function, or on dist_lock_held_run.
     bool is_denied(const std::string &object) const { return backend_.denied.contains(object); }
-    bool has_periods() const { return has("lease_run_check"); } // the runs of version 1.3
     bool is_extension() const { return backend_.is_extension; } // false for the hosted script
 
     void open();
@@ -119,6 +118,7 @@ private:
         bool is_pooled = false;  // the connection goes through a pooler
     };
 
+    void reset_attempt();
     static void on_notice(void *session, const PGresult *notice);
     std::optional<Response> handle_connected(const ConnectResult &result);
     void request_schema();

@@ -1,8 +1,9 @@
-// The statements that leasectl has in common with the client libraries. Their source is
-// clients/statements.sql.
+// The statements that leasectl sends. Those in `sql` come from clients/leasectl/statements.sql, and
+// those in `shared_sql` from clients/statements.sql. Both files describe the responses.
 #pragma once
 
 #include "cpp/src/sql.hpp"
+#include "leasectl/db/sql.hpp"
 
 namespace leasectl {
 

@@ -76,7 +76,7 @@ constexpr const char *database_owner_query = R"(
       AND has_table_privilege('pg_database_owner', to_regclass($1::text || '.dist_lock'), 'SELECT')
       AND NOT has_table_privilege(datdba, to_regclass($1::text || '.leases'), 'SELECT'))";
 
-// The update to version 1.2 gave these privileges to PUBLIC, even where all others were revoked.
+// Lists the views through which PUBLIC can still write runs, although it cannot use leases.
 constexpr const char *open_views_query = R"(
     SELECT string_agg(format('%s.%s', $1::text, relname), ', ' ORDER BY relname) FROM pg_class
     WHERE relnamespace = $1::text::regnamespace
@@ -135,49 +135,45 @@ void Examination::web_roles() {
     if (client_.session().is_extension())
         remedy = "grant the functions and views to each application, and revoke them from PUBLIC "
                  "and these roles";
-    else if (!script_version_)
-        remedy = "run the current lease-hosted-plain.sql, " + remedy;
-    for (const Row &row : probe(web_roles_query, {client_.session().schema()}))
-        warn("rights", "clients of a web API can read or block leases as " + *row[0] +
+    for (const Record &row : probe(web_roles_query, {client_.session().schema()}))
+        warn("rights", "clients of a web API can read or block leases as " + *row.value() +
                            "; to fix this, as the owner of the lease functions: " + remedy);
 }
 
 void Examination::private_helpers() {
     if (client_.session().is_extension())
         return;
-    for (const Row &row : probe(private_helpers_query))
-        hint("rights", *row[0] + " may execute private routines in lease_internal, and so could "
-                                 "run code as their owner; to fix this, as that owner: run the "
-                                 "current lease-hosted-plain.sql again, which may reset all lease "
-                                 "privileges, and then repeat any admit(), lock_down(), GRANT and "
-                                 "REVOKE of your own");
+    for (const Record &row : probe(private_helpers_query))
+        hint("rights", *row.value() +
+                           " may execute private routines in lease_internal, and so could "
+                           "run code as their owner; to fix this, as that owner: run the "
+                           "current lease-hosted-plain.sql again, which may reset all lease "
+                           "privileges, and then repeat any admit(), lock_down(), GRANT and "
+                           "REVOKE of your own");
 }
 
 void Examination::bypasses() {
     for (const std::string &query :
          {bypasses_query, std::string(database_owner_query), std::string(locks_query)})
-        for (const Row &row : probe(query, {client_.session().schema()}))
-            warn("rights", *row[0]);
+        for (const Record &row : probe(query, {client_.session().schema()}))
+            warn("rights", *row.value());
 }
 
 void Examination::views_of_runs() {
     const Session &session = client_.session();
-    const std::string update =
-        session.is_extension() && !session.has_periods() ? "update the extension to 1.3, or " : "";
-    for (const Row &row : probe(open_views_query, {session.schema()}))
+    for (const Record &row : probe(open_views_query, {session.schema()}))
         warn("rights", "leases are restricted, but every role can still write runs through " +
-                           *row[0] + "; to fix this, " + update +
-                           "grant each application what PUBLIC has on these views (psql's \\dp "
-                           "shows it), and then: REVOKE ALL ON " +
-                           *row[0] + " FROM PUBLIC");
-    if (session.has_periods())
-        for (const Row &row : probe(upserts_query, {session.schema()}))
-            warn("rights", *row[0]);
+                           *row.value() +
+                           "; to fix this, grant each application what PUBLIC has on these views "
+                           "(psql's \\dp shows it), and then: REVOKE ALL ON " +
+                           *row.value() + " FROM PUBLIC");
+    for (const Record &row : probe(upserts_query, {session.schema()}))
+        warn("rights", *row.value());
 }
 
 void Examination::rotating_roles() {
-    for (const Row &row : probe(rotating_roles_query))
-        warn("rights", *row[0]);
+    for (const Record &row : probe(rotating_roles_query))
+        warn("rights", *row.value());
 }
 
 } // namespace leasectl

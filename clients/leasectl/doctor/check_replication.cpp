@@ -1,5 +1,6 @@
 // Checks what a failover would do to the leases.
 
+#include "leasectl/db/statements.hpp"
 #include "leasectl/doctor/examination.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
@@ -9,20 +10,7 @@ namespace leasectl {
 namespace {
 
 constexpr const char *check = "replication";
-
-// Returns the numbers of all standbys and of synchronous ones, whether commits are set to wait for
-// a standby, and whether the role can see the states. Unlike a standby, a logical consumer is
-// connected to a database. If it is the only one that confirms commits, they do not wait for a
-// standby.
-constexpr const char *standbys_query = R"(
-    SELECT pg_catalog.count(*) FILTER (WHERE is_standby),
-           pg_catalog.count(*) FILTER (WHERE is_standby AND confirms),
-           COALESCE(pg_catalog.bool_or(is_standby) FILTER (WHERE confirms),
-                    pg_catalog.current_setting('synchronous_standby_names') OPERATOR(pg_catalog.<>) ''),
-           pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')
-    FROM (SELECT a.datid IS NULL AND (r.state OPERATOR(pg_catalog.=) 'backup') IS NOT TRUE AS is_standby,
-                 r.sync_state OPERATOR(pg_catalog.=) ANY ('{sync,quorum}') AS confirms
-          FROM pg_catalog.pg_stat_replication AS r, pg_catalog.pg_stat_get_activity(r.pid) AS a) AS client)";
+const std::string risk = "after a failover to an asynchronous standby, two owners may hold ";
 
 constexpr Usec max_failover_grace = minute * 60 * 24;
 constexpr Usec max_renewal_age = max_renewal_interval * 3 / 2; // One renewal may time out.
@@ -30,7 +18,8 @@ constexpr Usec max_renewal_age = max_renewal_interval * 3 / 2; // One renewal ma
 // Divides the held leases with a TTL above $1 into those that were acquired or renewed within $2,
 // and the others. For each group, returns the lease with the longest TTL, and the number of leases.
 constexpr const char *longest_ttl_query = R"(
-    SELECT DISTINCT ON (is_renewed) name, ceil(extract(epoch FROM ttl)), count(*) OVER (PARTITION BY is_renewed), is_renewed
+    SELECT DISTINCT ON (is_renewed) name, ceil(extract(epoch FROM ttl)) AS seconds,
+           count(*) OVER (PARTITION BY is_renewed) AS total, is_renewed
     FROM (SELECT name, CASE WHEN isfinite(expiry) AND isfinite(renewed_at) THEN expiry - renewed_at END AS ttl,
                  renewed_at > now() - $2::interval AS is_renewed
           FROM @.leases WHERE state = 'held') AS l
@@ -46,27 +35,28 @@ constexpr const char *owner_without_stats_query = R"(
 } // namespace
 
 void Examination::replication() {
-    if (is_true("SELECT pg_catalog.pg_is_in_recovery()")) {
+    if (client_.query(sql::is_standby)[0].value() == "t") {
         warn(check, "this server is a standby: it shows leases, but cannot grant or renew them; "
                     "connect to the primary");
         return;
     }
-    const Row row = client_.query(standbys_query)[0];
-    const bool has_standby = row[0] != "0";
-    const bool waits_for_standby = row[2] == "t";
-    const bool sees_states = row[3] == "t";
+    const Record row = client_.query(sql::standbys)[0];
+    const bool has_standby = row["standbys"] != "0";
+    const bool waits_for_standby = row["waits_for_standby"] == "t";
+    const bool sees_states = row["sees_states"] == "t";
     const bool has_asynchronous =
-        has_standby && (!waits_for_standby || (sees_states && row[0] != row[1]));
+        has_standby &&
+        (!waits_for_standby || (sees_states && row["standbys"] != row["synchronous"]));
 
     if (!has_standby && !waits_for_standby)
         ok(check, "no standby (clients of logical replication do not count)");
     if (waits_for_standby)
-        synchronous_standby(row[1] != "0", sees_states);
+        synchronous_standby(row["synchronous"] != "0", sees_states);
     const bool uses_failover_grace = failover_grace_ && failover_grace_->length > 0;
     if (uses_failover_grace && script_version_ && hides_timeline(has_standby, has_asynchronous))
         return;
     if (has_asynchronous)
-        asynchronous_standby(row[1] != "0");
+        asynchronous_standby(row["synchronous"] != "0");
 }
 
 void Examination::synchronous_standby(bool is_connected, bool sees_states) {
@@ -91,34 +81,41 @@ void Examination::asynchronous_standby(bool has_synchronous) {
     const Grace period = failover_grace_ && failover_grace_->length > recovery_grace_.length
                              ? *failover_grace_
                              : recovery_grace_;
-    const std::string risk = "after a failover to an asynchronous standby, two owners may hold ";
     if (period.length == 0) {
         warn(check, risk + "the same lease; " + how_to_set_period("30"));
         return;
     }
-    const std::vector<Row> rows = probe(
+    std::vector<Record> leases = probe(
         longest_ttl_query, {interval_literal(period.length), interval_literal(max_renewal_age)});
-    if (rows.empty())
+    // A holder that renews learns of a loss in time, unless the period is too short for a renewal.
+    if (period.length > max_renewal_interval)
+        std::erase_if(leases, [](const Record &lease) { return lease["is_renewed"] == "t"; });
+    if (leases.empty())
         ok(check, "after a failover, the server grants no lease for " + period.text);
-    for (const Row &row : rows) {
-        // In a shorter period, a holder may make no renewal that could tell it of a loss.
-        const bool is_renewed = row[3] == "t" && period.length > max_renewal_interval;
-        std::string message = risk + quoted(*row[0]);
-        if (is_renewed)
-            message += " if its holder stops renewing or cannot reach the new primary";
-        message +=
-            ", because its TTL of " + *row[1] + " s exceeds the recovery period of " + period.text;
-        if (row[3] != "t")
-            message += ", and it is not renewed every " + format_duration(max_renewal_interval);
-        if (row[2] != "1")
-            message += " (" + *row[2] + " leases are affected)";
-        message += "; shorten the TTL";
-        if (read_seconds(*row[1]) <= max_failover_grace)
-            message += ", or " + how_to_set_period(*row[1]);
-        // A holder that renews learns of its loss in time, and a failover can choose the
-        // synchronous standby.
-        is_renewed || has_synchronous ? hint(check, message) : warn(check, message);
+    for (const Record &lease : leases) {
+        const std::string message = describe_long_ttl(lease, period);
+        // A failover can choose the synchronous standby.
+        has_synchronous ? hint(check, message) : warn(check, message);
     }
+}
+
+std::string Examination::describe_long_ttl(const Record &lease, const Grace &period) const {
+    const std::string &seconds = *lease["seconds"];
+    const std::string name = quoted(*lease["name"]);
+    std::string message = lease["is_renewed"] == "t"
+                              ? risk + name
+                              : "the holder of " + name +
+                                    " may be dead, because it does not renew every " +
+                                    format_duration(max_renewal_interval) +
+                                    "; if it is alive, then " + risk + "the lease";
+    message +=
+        ", because its TTL of " + seconds + " s exceeds the recovery period of " + period.text;
+    if (lease["total"] != "1")
+        message += " (" + *lease["total"] + " leases are affected)";
+    message += "; shorten the TTL";
+    if (read_seconds(seconds) <= max_failover_grace)
+        message += ", or " + how_to_set_period(seconds);
+    return message;
 }
 
 std::string Examination::how_to_set_period(const std::string &seconds) const {
@@ -139,11 +136,11 @@ bool Examination::hides_timeline(bool has_standby, bool has_asynchronous) {
         has_asynchronous ? warn(check, message) : hint(check, message);
         return true;
     }
-    for (const Row &owner : probe(owner_without_stats_query, {has_standby ? "true" : "false"}))
+    for (const Record &owner : probe(owner_without_stats_query, {has_standby ? "true" : "false"}))
         hint(check,
              "the hosted script cannot see when a failover happened, so its first call may "
              "start a needless recovery period; to prevent this: GRANT pg_read_all_stats TO " +
-                 *owner[0]);
+                 *owner.value());
     return false;
 }
 

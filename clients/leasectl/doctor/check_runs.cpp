@@ -1,5 +1,5 @@
 // Finds jobs that need attention, times in the future, and old rows.
-// Invariant: with the indexes of version 1.3, no query takes longer because old runs accumulate.
+// Invariant: no query takes longer because old runs accumulate.
 
 #include "leasectl/doctor/examination.hpp"
 #include "leasectl/text/quoting.hpp"
@@ -11,7 +11,7 @@ namespace {
 // Finds the last run of each job. It steps from name to name, because a week may have millions of
 // runs. Among more than 1,000 names, it checks only those with a recent unsuccessful run. The last
 // query can only use the index on (name, started_at).
-constexpr const char *last_runs_by_index = R"(
+const std::string last_runs = R"(
     WITH RECURSIVE step (name, number) AS (
         SELECT '' COLLATE "C", 0
         UNION ALL
@@ -29,23 +29,12 @@ constexpr const char *last_runs_by_index = R"(
             ORDER BY name DESC, started_at DESC, token DESC LIMIT 1) AS r
     ))";
 
-constexpr const char *last_runs_of_1_2 = R"(
-    WITH last_run AS (
-        SELECT DISTINCT ON (name) * FROM @.lease_runs
-        WHERE coalesce(finished_at, started_at) > now() - interval '7 days'
-        ORDER BY name, started_at DESC, token DESC
-    ))";
-
-std::string last_runs(const Session &session) {
-    return session.has_periods() ? last_runs_by_index : last_runs_of_1_2;
-}
-
 // A job stays in the list only for a week, because it may have been retired.
 constexpr const char *failed_runs = R"(
     SELECT name, format('the last run %s%s: attempt %s for the key "%s", started at %s%s; check the job''s log, '
                         'and if no attempts are left, use leasectl forget to let the key run again',
                         replace(state, 'lost', 'was lost'), ' (' || left(detail, 1000) || ')', attempt,
-                        key, date_trunc('second', started_at), ' by ' || owner), count(*) OVER ()
+                        key, date_trunc('second', started_at), ' by ' || owner) AS message, count(*) OVER () AS total
     FROM last_run
     WHERE state IN ('failed', 'lost') AND coalesce(finished_at, started_at) > now() - interval '7 days'
     ORDER BY name LIMIT 20)";
@@ -53,8 +42,8 @@ constexpr const char *failed_runs = R"(
 constexpr const char *long_runs = R"(
     SELECT l.name, format('the run for the key "%s" has lasted for %s, which is two periods or more: '
                           'stop its command%s, and add --timeout',
-                          key, date_trunc('second', now() - started_at), ' (owner ' || l.owner || ')'),
-           count(*) OVER ()
+                          key, date_trunc('second', now() - started_at), ' (owner ' || l.owner || ')') AS message,
+           count(*) OVER () AS total
     FROM @.leases AS l, LATERAL (SELECT key, started_at, period FROM @.lease_runs
                                  WHERE (name, token) = (l.name, l.token) AND succeeded IS NULL LIMIT 1) AS r
     WHERE l.state = 'held' AND now() - started_at >= period * 2 AND now() - started_at >= '1 h'
@@ -64,16 +53,16 @@ constexpr const char *long_runs = R"(
 constexpr const char *future_leases = R"(
     SELECT name, format('the lease is %s until %s, because it was acquired or renewed when the '
                         'server''s clock showed %s, which is in the future', state,
-                        date_trunc('second', expiry), date_trunc('second', shown)),
-           count(*) OVER (), state
+                        date_trunc('second', expiry), date_trunc('second', shown)) AS message,
+           count(*) OVER () AS total, state
     FROM @.leases, LATERAL (SELECT greatest(acquired_at, renewed_at)) AS t (shown)
     WHERE shown > now() + interval '1 min' AND expiry >= shown
     ORDER BY name LIMIT 20)";
 
 constexpr const char *future_runs = R"(
     SELECT name, format('the key "%s" has a run at %s, which is in the future', key,
-                        date_trunc('second', max(greatest(started_at, finished_at)))),
-           count(*) OVER (), key
+                        date_trunc('second', max(greatest(started_at, finished_at)))) AS message,
+           count(*) OVER () AS total, key
     FROM (SELECT name, key, started_at, finished_at FROM @.lease_runs WHERE started_at > now() + interval '1 min'
           UNION ALL
           SELECT name, key, started_at, finished_at FROM last_run WHERE finished_at > now() + interval '1 min') AS r
@@ -90,27 +79,25 @@ constexpr const char *many_old_runs = R"(
 void Examination::runs() {
     if (!has_runs_)
         return;
-    const std::vector<Row> lasting =
-        client_.session().has_periods() ? probe(long_runs) : std::vector<Row>();
+    const std::vector<Record> lasting = probe(long_runs);
     warn_each("runs", lasting, nullptr);
-    warn_each("runs", probe(last_runs(client_.session()) + failed_runs),
+    warn_each("runs", probe(last_runs + failed_runs),
               lasting.empty() ? "no job's last run has failed or been lost in the last 7 days, and "
                                 "no job has been running for two periods and at least an hour"
                               : nullptr);
 }
 
 void Examination::clock() {
-    warn_each("clock", probe(future_leases), nullptr, [](const Row &lease) {
-        return (lease[3] == "held" ? "stop its job, and run: leasectl break "
-                                   : "leasectl reopen ") +
-               shell_operands({*lease[0]});
+    warn_each("clock", probe(future_leases), nullptr, [](const Record &lease) {
+        return (lease["state"] == "held" ? "stop its job, and run: leasectl break "
+                                         : "leasectl reopen ") +
+               shell_operands({*lease["name"]});
     });
     if (has_runs_)
-        warn_each("clock", probe(last_runs(client_.session()) + future_runs), nullptr,
-                  [](const Row &run) {
-                      return "let the key run again: leasectl forget " +
-                             shell_operands({*run[0], *run[3]});
-                  });
+        warn_each("clock", probe(last_runs + future_runs), nullptr, [](const Record &run) {
+            return "let the key run again: leasectl forget " +
+                   shell_operands({*run["name"], *run["key"]});
+        });
 }
 
 void Examination::old_rows() {

@@ -1,6 +1,7 @@
 // Checks the installation and the settings of the server.
 
 #include "leasectl/db/explain.hpp"
+#include "leasectl/db/statements.hpp"
 #include "leasectl/doctor/examination.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
@@ -16,15 +17,16 @@ namespace {
 // because a pooler can run each transaction in another session.
 constexpr const char *and_library_is_loaded = " AND (SELECT true FROM @.lease_token('x', 'x'))";
 
-// Both return the name of each setting, its value, and its seconds.
+// Both return a row for each setting.
 std::string extension_settings(bool can_load_library) {
-    return std::string("SELECT name, current_setting(name), setting::float8 FROM pg_settings"
+    return std::string("SELECT name, current_setting(name) AS value, setting::float8 AS seconds"
+                       " FROM pg_settings"
                        " WHERE name IN ('lease.failover_grace', 'lease.max_ttl',"
                        " 'lease.recovery_grace')") +
            (can_load_library ? and_library_is_loaded : "") + " ORDER BY name";
 }
 std::string script_settings(bool has_failover_grace) {
-    return std::string("SELECT name, value, extract(epoch FROM value) FROM (VALUES ") +
+    return std::string("SELECT name, value, extract(epoch FROM value) AS seconds FROM (VALUES ") +
            (has_failover_grace ? "('failover_grace', lease_internal.failover_grace()), " : "") +
            "('max_ttl', lease_internal.max_ttl()),"
            " ('recovery_grace', lease_internal.recovery_grace())) AS s (name, value)";
@@ -39,6 +41,23 @@ constexpr const char *refused_lines = R"(
     FROM pg_file_settings
     WHERE lower(name) IN ('lease.failover_grace', 'lease.max_ttl', 'lease.recovery_grace')
       AND error IS NOT NULL)";
+
+// Finds the login roles that could fence a lease in the schema $1, and whose sessions the script's
+// owner cannot both see and signal. No GRANT would help with a superuser's session.
+constexpr const char *roles_out_of_reach = R"(
+    SELECT array_to_string(roles[:5], ', ') || CASE WHEN cardinality(roles) > 5 THEN ' and others' ELSE '' END AS roles,
+           format('GRANT %s TO %s', missing, nspowner::regrole) AS remedy
+    FROM pg_namespace,
+         LATERAL (SELECT string_agg(name, ', ') FROM unnest('{pg_read_all_stats,pg_signal_backend}'::text[]) AS name
+                  WHERE NOT pg_has_role(nspowner, name, 'USAGE')) AS m (missing),
+         LATERAL (SELECT array_agg(r.oid::regrole ORDER BY rolname) FROM pg_roles AS r
+                  WHERE rolcanlogin AND NOT rolsuper AND NOT pg_has_role(nspowner, r.oid, 'USAGE')
+                    AND has_database_privilege(r.oid, current_database(), 'CONNECT')
+                    AND EXISTS (SELECT FROM pg_proc AS p, pg_roles AS acting
+                                WHERE pronamespace = $1::text::regnamespace AND proname = 'lease_fence'
+                                  AND pg_has_role(r.oid, acting.oid, 'MEMBER')
+                                  AND has_function_privilege(acting.oid, p.oid, 'EXECUTE'))) AS o (roles)
+    WHERE nspname = 'lease_internal' AND missing IS NOT NULL AND roles IS NOT NULL)";
 
 constexpr const char *invalid_parameter_value = "22023";
 
@@ -65,21 +84,20 @@ void Examination::settings() {
     // This is a copy, because the next statement clears the notices.
     const std::vector<Notice> notices = reader_.notices();
     if (!client_.session().is_extension()) {
-        script_version_ = probe(script_version).at(0)[0];
+        script_version_ = probe(script_version).at(0).value();
         if (!script_version_)
             return;
     }
     const std::string query =
         script_version_ ? script_settings(major_and_minor(*script_version_) >= std::pair(1, 10))
                         : extension_settings(first_call_.ok);
-    for (const Row &row : probe(query)) {
-        settings_ += (settings_.empty() ? "; in effect: " : ", ") + *row[0] + " = " + *row[1];
-        if (!client_.session().has("lease_recovery_end")) // version 1.0 has no recovery period
-            continue;
-        const Grace grace = {*row[1], read_seconds(*row[2])};
-        if (row[0]->contains("failover_grace"))
+    for (const Record &row : probe(query)) {
+        const std::string &name = *row["name"];
+        const Grace grace = {*row["value"], read_seconds(*row["seconds"])};
+        settings_ += (settings_.empty() ? "; in effect: " : ", ") + name + " = " + grace.text;
+        if (name.contains("failover_grace"))
             failover_grace_ = grace;
-        else if (row[0]->contains("recovery_grace"))
+        else if (name.contains("recovery_grace"))
             recovery_grace_ = grace;
     }
     refused_settings(notices);
@@ -94,23 +112,17 @@ void Examination::refused_settings(const std::vector<Notice> &notices) {
     for (const Notice &notice : notices)
         if (notice.sqlstate == invalid_parameter_value)
             warn("settings", notice.message + advice);
-    if (findings_.size() > before ||
-        !is_true("SELECT pg_catalog.has_table_privilege('pg_catalog.pg_file_settings', 'SELECT')"))
+    if (findings_.size() > before || !may_read("pg_catalog.pg_file_settings"))
         return;
-    for (const Row &row : probe(refused_lines))
-        warn("settings", *row[0] + advice);
+    for (const Record &row : probe(refused_lines))
+        warn("settings", *row.value() + advice);
 }
 
 bool Examination::extension() {
-    const std::vector<Row> rows = client_.query(
-        "SELECT e.extversion, a.default_version, pg_catalog.current_database()"
-        " FROM (SELECT 1) AS one"
-        " LEFT JOIN pg_catalog.pg_extension AS e ON e.extname OPERATOR(pg_catalog.=) 'lease'"
-        " LEFT JOIN pg_catalog.pg_available_extensions AS a"
-        " ON a.name OPERATOR(pg_catalog.=) 'lease'");
-    const Value &here = rows[0][0];
-    const Value &files = rows[0][1];
-    const std::string database = quoted(*rows[0][2]);
+    const Record versions = client_.query(sql::extension_versions)[0];
+    const Value &here = versions["installed"];
+    const Value &files = versions["available"];
+    const std::string database = quoted(*versions["database"]);
     const std::string &schema = client_.session().schema();
     if (schema.empty()) {
         warn("extension", "not installed in database " + database + ": " + how_to_install);
@@ -136,10 +148,10 @@ bool Examination::extension() {
 void Examination::library() {
     if (!client_.session().is_extension())
         return;
-    const std::vector<Row> rows =
+    const std::vector<Record> rows =
         probe(std::string("SELECT count(*) FROM pg_settings WHERE name = 'lease.version'") +
               and_library_is_loaded);
-    if (!rows.empty() && rows[0][0] == "0")
+    if (!rows.empty() && rows[0].value() == "0")
         hint("library", "the server has loaded a lease.so older than 1.7.1, which lets ordinary "
                         "roles crash the server or gain privileges; install 1.7.1 or later, and "
                         "restart the server (unless lease is preloaded, it is enough that all old "
@@ -164,7 +176,7 @@ void Examination::durability() {
     const char *check = "durability";
     bool good = true;
     const auto setting = [this](const std::string &name) {
-        return client_.query("SELECT pg_catalog.current_setting($1)", {name})[0][0];
+        return client_.query(sql::setting, {name})[0].value();
     };
     if (setting("synchronous_standby_names") == "walproposer") {
         ok(check, "Neon's storage makes commits durable without fsync and full_page_writes");
@@ -192,17 +204,29 @@ void Examination::recovery() {
         ok(check, "leases are granted");
 }
 
-// The extension watches the connection of a waiting session itself. SQL cannot.
+// The extension watches the connection of a waiting session itself. SQL cannot, so leasectl and the
+// libraries poll instead.
 void Examination::dead_waiters() {
     if (client_.session().is_extension())
         return;
-    for (const Row &row :
+    for (const Record &row :
          probe("SELECT quote_ident(current_database())"
                " WHERE current_setting('client_connection_check_interval', true) = '0'"))
-        warn("waiters",
-             "a waiter that has disconnected may still acquire the lease, and block it for "
-             "a TTL; to prevent this: ALTER DATABASE " +
-                 *row[0] + " SET client_connection_check_interval = '1s'");
+        hint("waiters",
+             "a waiter that has disconnected may still acquire the lease, and block it for a TTL, "
+             "if it waits in plain SQL or a client before 1.12; to prevent this: ALTER DATABASE " +
+                 *row.value() + " SET client_connection_check_interval = '1s'");
+}
+
+// Unlike the extension, the hosted script needs privileges to end an abandoned fence.
+void Examination::frozen_holders() {
+    if (client_.session().is_extension() || major_and_minor(sql_version_) < std::pair(1, 12))
+        return;
+    for (const Record &row : probe(roles_out_of_reach, {client_.session().schema()}))
+        hint("fences",
+             "the hosted script cannot end an idle fenced transaction of " + *row["roles"] +
+                 ", so a frozen holder would keep blocking its expired lease; to prevent this: " +
+                 *row["remedy"]);
 }
 
 } // namespace leasectl

@@ -58,13 +58,13 @@ const std::string grants_query = objects + R"(
 
 void Examination::triggers() {
     const Session &session = client_.session();
-    for (const Row &row : probe(foreign_functions_query, {session.schema()}))
-        warn("rights", *row[0]);
+    for (const Record &row : probe(foreign_functions_query, {session.schema()}))
+        warn("rights", *row.value());
     if (session.is_extension())
-        for (const Row &row : probe(untrusted_triggers_query, {session.schema()}))
-            warn("rights", *row[0]);
-    for (const Row &row : probe(grants_query, {session.schema()}))
-        hint("rights", *row[0]);
+        for (const Record &row : probe(untrusted_triggers_query, {session.schema()}))
+            warn("rights", *row.value());
+    for (const Record &row : probe(grants_query, {session.schema()}))
+        hint("rights", *row.value());
 }
 
 } // namespace leasectl

@@ -3,6 +3,7 @@
 #include "leasectl/db/arguments.hpp"
 #include "leasectl/db/explain.hpp"
 #include "leasectl/db/reader.hpp"
+#include "leasectl/db/statements.hpp"
 #include "leasectl/doctor/promises.hpp"
 #include "leasectl/doctor/server_clock.hpp"
 #include "leasectl/text/log.hpp"
@@ -94,13 +95,8 @@ void Conformance::clean_up() {
         owners.push_back(Trial::owner(i));
     const std::vector<Value> all = {array_literal(leases_), array_literal(owners)};
     try {
-        client_.query("SELECT @.lease_release(n, o) FROM pg_catalog.unnest($1::pg_catalog.text[])"
-                      " AS n CROSS JOIN pg_catalog.unnest($2::pg_catalog.text[]) AS o"
-                      " WHERE @.lease_token(n, o) IS NOT NULL",
-                      all, boot_now() + response_timeout);
-        client_.query("DELETE FROM @.dist_lock"
-                      " WHERE name OPERATOR(pg_catalog.=) ANY ($1::pg_catalog.text[])",
-                      {all[0]}, boot_now() + response_timeout);
+        client_.query(sql::trial_release_all, all, boot_now() + response_timeout);
+        client_.query(sql::trial_delete, {all[0]}, boot_now() + response_timeout);
     } catch (const std::exception &error) {
         say("could not delete the test leases whose names begin with " + quoted(prefix_) + ": " +
             error.what() + "; leasectl purge can delete them later");

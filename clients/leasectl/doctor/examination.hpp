@@ -30,11 +30,13 @@ private:
     void durability();
     void recovery();
     void dead_waiters();
+    void frozen_holders();
 
     // check_replication.cpp
     void replication();
     void synchronous_standby(bool is_connected, bool sees_states);
     void asynchronous_standby(bool has_synchronous);
+    std::string describe_long_ttl(const Record &lease, const Grace &period) const;
     std::string how_to_set_period(const std::string &seconds) const;
     bool hides_timeline(bool has_standby, bool has_asynchronous);
 
@@ -63,29 +65,25 @@ private:
     void hint(const char *check, const std::string &message); // does not change the exit status
     void warn(const char *check, const std::string &message);
 
-    // Adds a warning for each row. A row has the name, the message, and the number of all rows.
-    // `clear` returns the command that clears the warning of a row. `none` may be null.
-    void warn_each(const char *check, const std::vector<Row> &rows, const char *none,
-                   const std::function<std::string(const Row &)> &clear = nullptr);
+    // Adds a warning for each row. A row has the `name`, the `message`, and the `total` of all
+    // rows. `clear` returns the command that clears the warning of a row. `none` may be null.
+    void warn_each(const char *check, const std::vector<Record> &rows, const char *none,
+                   const std::function<std::string(const Record &)> &clear = nullptr);
 
     // Runs a query on the lease tables. Like probe(), it throws LockTimeout if they stay locked.
-    std::vector<Row> read(const std::string &sql);
+    std::vector<Record> read(const std::string &sql);
 
     // Runs a query with only pg_catalog in search_path, so that it need not qualify names. Returns
     // no rows if the role lacks a privilege.
-    std::vector<Row> probe(const std::string &sql, const std::vector<Value> &parameters = {});
+    std::vector<Record> probe(const std::string &sql, const std::vector<Value> &parameters = {});
 
-    bool is_true(const char *sql) { return client_.query(sql)[0][0] == "t"; }
-    // A script that creates the functions without the extension may leave out a view.
-    bool has_relation(const std::string &name) {
-        return client_.query("SELECT pg_catalog.to_regclass($1)", {table(name)})[0][0].has_value();
-    }
+    bool may_read(const std::string &relation);
     std::string table(const std::string &name) { return client_.session().schema() + "." + name; }
 
     Client &client_;
     Reader reader_;
     Response first_call_;     // the result of the first call to a lease function
-    Value script_version_;    // the hosted script's version; NULL for 1.1
+    Value script_version_;    // the hosted script's version
     std::string sql_version_; // the version of the extension or the hosted script
     std::string settings_;    // the settings in effect, formatted for a message
     Grace recovery_grace_;

@@ -1,6 +1,7 @@
 #include "leasectl/doctor/promises.hpp"
 
 #include "leasectl/db/arguments.hpp"
+#include "leasectl/db/statements.hpp"
 #include "leasectl/text/duration.hpp"
 
 #include <algorithm>
@@ -33,9 +34,6 @@ constexpr int min_rounds = 20;
 // A call counts as blocked if it has not returned after this time.
 constexpr Usec blocked_after = 300 * millisecond;
 
-constexpr const char *renew_query = "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval)";
-constexpr const char *fence_query = "SELECT @.lease_fence($1, $2::pg_catalog.int8)";
-
 void expect(bool holds, const std::string &otherwise) {
     if (!holds)
         throw Violation(otherwise);
@@ -48,8 +46,7 @@ std::vector<std::string> Trial::leases() const {
 }
 
 void Trial::start_try(std::size_t member) {
-    group_.send(member, "SELECT @.lease_try($1, $2, $3::pg_catalog.interval)",
-                {lease_, owner(member), interval_literal(ttl)});
+    group_.send(member, sql::trial_try, {lease_, owner(member), interval_literal(ttl)});
 }
 
 bool Trial::acquired(std::size_t member) {
@@ -65,27 +62,27 @@ bool Trial::acquires(std::size_t member) {
 std::string Trial::acquire(std::size_t member) {
     start_try(member);
     expect(acquired(member), "nobody held the lease, but lease_try failed");
-    const Value token =
-        group_.exec(member, "SELECT @.lease_token($1, $2)", {lease_, owner(member)});
+    const Value token = group_.exec(member, sql::trial_token, {lease_, owner(member)});
     expect(token.has_value(), "the holder has no token");
     return *token;
 }
 
 bool Trial::renews(std::size_t member) {
-    return group_.exec(member, renew_query, {lease_, owner(member), interval_literal(ttl)}) == "t";
+    return group_.exec(member, sql::trial_renew, {lease_, owner(member), interval_literal(ttl)}) ==
+           "t";
 }
 
 // Lets the lease expire. The renewal goes over another session, because that of the holder may be
 // in a transaction.
 void Trial::let_expire(std::size_t member) {
-    expect(group_.exec(group_.size() - 1, renew_query,
+    expect(group_.exec(group_.size() - 1, sql::trial_renew,
                        {lease_, owner(member), interval_literal(short_ttl)}) == "t",
            "the holder could not renew the lease");
     group_.pause(short_ttl + 50 * millisecond);
 }
 
 void Trial::release_by(std::size_t member) {
-    expect(group_.exec(member, "SELECT @.lease_release($1, $2)", {lease_, owner(member)}) == "t",
+    expect(group_.exec(member, sql::trial_release, {lease_, owner(member)}) == "t",
            "the holder could not release the lease");
 }
 
@@ -161,28 +158,28 @@ void Trial::expiry() {
 void Trial::fence() {
     const std::string token = acquire(0);
     group_.exec(0, "BEGIN");
-    group_.exec(0, fence_query, {lease_, token});
+    group_.exec(0, sql::trial_fence, {lease_, token});
     let_expire(0);
     for (std::size_t i = 1; i < group_.size(); i++)
         expect(!acquires(i), "another owner got the expired lease while the transaction was open");
     group_.exec(0, "COMMIT");
     expect(acquires(1), "no other owner got the expired lease after the transaction");
-    group_.send(0, fence_query, {lease_, token});
+    group_.send(0, sql::trial_fence, {lease_, token});
     expect(group_.response(0).sqlstate == "LEASE",
            "the token of the old holder still passes a fence");
 }
 
 void Trial::release() {
-    wait_for_fence("lease_release", "($1, $2)", {lease_, owner(0)});
-    wait_for_fence("lease_break", "($1)", {lease_});
+    wait_for_fence("lease_release", sql::trial_release, {lease_, owner(0)});
+    wait_for_fence("lease_break", sql::trial_break, {lease_});
 }
 
-void Trial::wait_for_fence(const std::string &function, const std::string &arguments,
+void Trial::wait_for_fence(const std::string &function, const char *statement,
                            const std::vector<Value> &parameters) {
     const std::string token = acquire(0);
     group_.exec(1, "BEGIN");
-    group_.exec(1, fence_query, {lease_, token});
-    group_.send(2, "SELECT @." + function + arguments, parameters);
+    group_.exec(1, sql::trial_fence, {lease_, token});
+    group_.send(2, statement, parameters);
     const bool waits = !group_.responds_within(2, blocked_after);
     group_.exec(1, "COMMIT");
     const Response response = group_.response(2);
@@ -218,14 +215,8 @@ bool Trial::compete_for_several() {
         names.resize(2 + random_() % (names.size() - 1));
         wanted.push_back({array_literal(names), owner(i)});
     }
-    const std::vector<Response> tries =
-        group_.exec_all("SELECT pg_catalog.array_length(@.lease_try_all($1::pg_catalog.text[], $2,"
-                        " '1 min'::pg_catalog.interval), 1)",
-                        wanted);
-    const std::vector<Response> held =
-        group_.exec_all("SELECT pg_catalog.count(@.lease_token(n, $2))"
-                        " FROM pg_catalog.unnest($1::pg_catalog.text[]) AS n",
-                        wanted);
+    const std::vector<Response> tries = group_.exec_all(sql::trial_try_all, wanted);
+    const std::vector<Response> held = group_.exec_all(sql::trial_count_held, wanted);
     bool was_granted = false;
     for (std::size_t i = 0; i < group_.size(); i++) {
         const std::string granted = first_value(tries[i]).value_or("0");
@@ -234,10 +225,7 @@ bool Trial::compete_for_several() {
                "an owner does not hold exactly the leases that lease_try_all reported");
         was_granted = was_granted || granted != "0";
     }
-    group_.exec_all(
-        "SELECT @.lease_release(n, $2) FROM pg_catalog.unnest($1::pg_catalog.text[]) AS n"
-        " WHERE @.lease_token(n, $2) IS NOT NULL",
-        wanted);
+    group_.exec_all(sql::trial_release_held, wanted);
     return was_granted;
 }
 

@@ -39,7 +39,7 @@ private:
     void release_by(std::size_t member);
     std::vector<std::size_t> find_holders(const std::vector<std::size_t> &members, bool is_open);
     bool compete_for_several();
-    void wait_for_fence(const std::string &function, const std::string &arguments,
+    void wait_for_fence(const std::string &function, const char *statement,
                         const std::vector<Value> &parameters);
 
     SessionGroup &group_;

@@ -1,5 +1,6 @@
 #include "leasectl/doctor/server_clock.hpp"
 
+#include "leasectl/db/statements.hpp"
 #include "leasectl/text/duration.hpp"
 
 #include <algorithm>
@@ -9,10 +10,6 @@ namespace leasectl {
 
 namespace {
 
-constexpr const char *query =
-    "SELECT (pg_catalog.date_part('epoch', pg_catalog.clock_timestamp())"
-    " OPERATOR(pg_catalog.*) 1000000.0::pg_catalog.float8)::pg_catalog.int8";
-
 // The shortest time that leasectl run leaves between the end of a command and the expiry.
 constexpr Usec tolerance = 20 * millisecond;
 
@@ -21,7 +18,7 @@ constexpr Usec tolerance = 20 * millisecond;
 void ServerClock::read(SessionGroup &group) {
     const Usec sent_at = boot_now();
     for (const Response &response :
-         group.exec_all(query, std::vector<std::vector<Value>>(group.size()))) {
+         group.exec_all(sql::clock_microseconds, std::vector<std::vector<Value>>(group.size()))) {
         const Usec time = std::strtoll(first_value(response).value_or("").c_str(), nullptr, 10);
         at_least_ = std::max(at_least_, time - boot_now());
         at_most_ = std::min(at_most_, time - sent_at);

@@ -14,7 +14,7 @@ Value first_value(const Response &response) {
         throw RequestError(response);
     if (!response.ok)
         throw Violation("the server returned an error: " + response.error);
-    return response.rows.empty() ? Value() : response.rows[0][0];
+    return response.rows.empty() ? Value() : response.rows[0].value();
 }
 
 SessionGroup::SessionGroup(ConnectionOptions &options, const Signals &signals, std::size_t size)

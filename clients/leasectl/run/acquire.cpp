@@ -18,39 +18,6 @@ namespace leasectl {
 
 namespace {
 
-constexpr const char *try_query =
-    "SELECT CASE WHEN @.lease_try($1, $2, $3::pg_catalog.interval) THEN @.lease_token($1, $2) END";
-constexpr const char *acquire_query =
-    "CALL @.lease_acquire($1, $2, $3::pg_catalog.interval, $4::pg_catalog.interval,"
-    " $5::pg_catalog.int8)";
-
-constexpr const char *try_all_query =
-    "SELECT @.lease_try_all($1::pg_catalog.text[], $2, $3::pg_catalog.interval)";
-
-// Returns the token, like the queries above, if its tenure has survived a rollback.
-constexpr const char *resume_query =
-    "SELECT CASE WHEN @.lease_renew($1, $2, $3::pg_catalog.interval, $4::pg_catalog.int8)"
-    " THEN $4 END";
-// The hosted script has no sequence. While its tokens are ahead of the clock, it issues that of a
-// rolled-back grant again, possibly to another run with the same owner.
-constexpr const char *if_token_is_from_clock =
-    " FROM @.leases WHERE name OPERATOR(pg_catalog.=) $1 AND token OPERATOR(pg_catalog.=) $4"
-    " AND token OPERATOR(pg_catalog.=)"
-    " (EXTRACT(epoch FROM acquired_at) OPERATOR(pg_catalog.*) 1000000)";
-
-constexpr const char *unheld_query = "SELECT @.lease_token($1, $2) IS NULL";
-
-// These queries validate --keep and --note before the command starts. The server applies the same
-// limit to a renewal and to a release, and if it rejected the release, every machine would run the
-// job. The calls change nothing, because no tenure has token 0.
-constexpr const char *keep_query =
-    "SELECT @.lease_renew($1, $2, $3::pg_catalog.interval, 0::pg_catalog.int8)";
-constexpr const char *note_query = "SELECT @.lease_set_note($1, $2, $3, 0::pg_catalog.int8)";
-
-bool has_tokens(const Response &response) {
-    return response.ok && !response.rows.empty() && response.rows[0][0];
-}
-
 // Reads one number, or an array of numbers.
 std::vector<std::string> read_tokens(const std::string &text) {
     std::vector<std::string> tokens;
@@ -74,9 +41,10 @@ Acquisition::Acquisition(RunOptions &options, Session &session, Signals &signals
 
 void Acquisition::run() {
     if (options_.note)
-        check_option("--note: ", note_query, *options_.note);
+        query({sql::check_note, {tenure_.names.front(), tenure_.owner, options_.note}}, "--note: ");
+    // If the server rejected --keep only at the release, every machine would run the job.
     if (options_.keep.value_or(0) > 0)
-        check_option("--keep: ", keep_query, interval_literal(*options_.keep));
+        query({shared_sql::check_keep, {interval_literal(*options_.keep)}}, "--keep: ");
     for (;;) {
         wait_until_due();
         skip_if_used(delay_.was_used_before_attempt());
@@ -112,10 +80,6 @@ Response Acquisition::query(const Statement &statement, const char *prefix) {
             return response;
         requests_.handle_failure(response, prefix + response.error);
     }
-}
-
-void Acquisition::check_option(const char *option, const char *sql, const std::string &value) {
-    query({sql, {tenure_.names.front(), tenure_.owner, value}}, option);
 }
 
 // Sleeps through the delay of --retry-after, without holding the leases.
@@ -167,7 +131,7 @@ std::optional<Response> Acquisition::acquire_leases() {
         const Usec left = time_to_wait();
         Response response = request_grant(left);
         const Usec sent_at = requests_.sent_at();
-        if (response.ok && !has_tokens(response)) {
+        if (response.ok && !tokens_in(response)) {
             if (!doubt_)
                 forget_tenure();
             if (left == 0)
@@ -176,7 +140,7 @@ std::optional<Response> Acquisition::acquire_leases() {
             continue;
         }
         if (response.ok)
-            tenure_.tokens = read_tokens(*response.rows[0][0]);
+            tenure_.tokens = read_tokens(*tokens_in(response));
         if (response.ok && options_.note)
             response = request_note();
         if (response.ok) {
@@ -190,6 +154,11 @@ std::optional<Response> Acquisition::acquire_leases() {
             handle_doubt(response);
         requests_.handle_failure(response, response.with_hint());
     }
+}
+
+// Returns nothing unless the response is that of a successful attempt.
+Value Acquisition::tokens_in(const Response &response) const {
+    return response.ok ? response.rows.at(0)[tenure_.is_multi() ? "tokens" : "token"] : Value();
 }
 
 // Returns how long the next request may wait for the leases.
@@ -211,9 +180,8 @@ void Acquisition::continue_wait(const Response &refusal) {
 // Only another request by the same owner can show whether an attempt in doubt has succeeded. That
 // is the next attempt or, after a signal, the release. If leasectl cannot release, it says so.
 void Acquisition::handle_doubt(const Response &failure) {
-    // A request that hangs may keep the lease unavailable, and so may a grant to a shared owner.
-    if (failure.disconnected &&
-        (requests_.has_hung() || (options_.owner_is_shared && boot_now() >= requests_.until())))
+    // The server may still be working on the attempt, or have granted it to a shared owner.
+    if (failure.disconnected)
         doubt_ = failure.error;
     // A release proves nothing if it may overtake the attempt.
     if (!options_.owner_is_shared && !requests_.has_given_up()) {
@@ -232,8 +200,9 @@ void Acquisition::handle_doubt(const Response &failure) {
 // its token shows that it is this run's to release.
 void Acquisition::settle_shared_tenure() {
     resume_tenure();
-    if (may_be_held_ || (session_.state() == Session::State::idle &&
-                         requests_.exec({unheld_query, {options_.name, tenure_.owner}}).is_true()))
+    if (may_be_held_ ||
+        (session_.state() == Session::State::idle &&
+         requests_.exec({sql::is_unheld, {options_.name, tenure_.owner}}).is_true()))
         return;
     say(tenure_.label() + " may stay held by " + quoted(tenure_.owner) +
         " until it expires; unless another run has this owner, release it with: "
@@ -243,19 +212,25 @@ void Acquisition::settle_shared_tenure() {
 
 // A failed note does not roll back a hand-over, whose tenure only_new_tenure would refuse, so this
 // renews it by its token. Returns nothing if the run needs a new grant.
+//
+// On the hosted script, a token whose commit was not seen proves nothing. A rollback restores the
+// place, so another run with this owner can accept the same hand-over, and the script can also
+// issue the token of a rolled-back grant again. Only a new attempt decides between those runs.
 std::optional<Response> Acquisition::resume_tenure() {
     if (!options_.owner_is_shared || tenure_.tokens.empty())
         return std::nullopt;
-    Statement resume = {resume_query,
-                        {tenure_.names.front(), tenure_.owner, interval_literal(tenure_.ttl),
-                         tenure_.tokens.front()}};
-    if (!session_.is_extension())
-        resume.sql += if_token_is_from_clock;
+    if (!session_.is_extension()) {
+        forget_tenure();
+        return std::nullopt;
+    }
+    const Statement resume = {sql::resume,
+                              {tenure_.names.front(), tenure_.owner, interval_literal(tenure_.ttl),
+                               tenure_.tokens.front()}};
     Response response = requests_.exec(resume);
-    if (has_tokens(response)) {
+    if (tokens_in(response)) {
         may_be_held_ = true;
-    } else if (response.ok || response.sqlstate == insufficient_privilege) {
-        forget_tenure(); // a new grant needs no privilege on the view
+    } else if (response.ok) {
+        forget_tenure();
         return std::nullopt;
     }
     return response;
@@ -267,25 +242,28 @@ Response Acquisition::request_grant(Usec left) {
     // Sessions that watch the lease see the note together with the grant.
     const Commit commit = options_.note ? Commit::after_next : Commit::immediate;
     if (left == 0 && !options_.owner_is_shared && !place_.is_polling())
-        return requests_.exec(
-            {std::string(tenure_.is_multi() ? try_all_query : try_query) + and_recovery,
-             attempt_parameters(tenure_), commit},
-            requests_.has_hung() ? in_doubt_timeout(tenure_.ttl) : session_.timeout());
+        return requests_.exec({.sql = tenure_.is_multi() ? sql::try_all : sql::try_one,
+                               .parameters = attempt_parameters(tenure_),
+                               .commit = commit,
+                               .is_attempt = true},
+                              requests_.has_hung() ? in_doubt_timeout(tenure_.ttl)
+                                                   : session_.timeout());
     // Only a plain attempt reports a recovery period, so any other last attempt has to ask first.
     if (left == 0) {
-        Response period = requests_.exec({std::string("SELECT NULL") + and_recovery, {}});
+        Response period = requests_.exec({sql::recovery_left, {}});
         if (!period.ok || read_recovery_end(period))
             return period;
     }
     Statement grant =
         place_.is_polling() ? place_.poll() : call_to_acquire(place_.is_needed() ? 0 : left);
     grant.commit = commit;
+    grant.is_attempt = true;
     // A poll may take as long as a blocking call, because a paused pooler holds it back.
     return left == 0 ? requests_.exec(grant) : requests_.exec_blocking(grant);
 }
 
 Statement Acquisition::call_to_acquire(Usec wait) const {
-    Statement call = {tenure_.is_multi() ? shared_sql::wait_all : acquire_query,
+    Statement call = {tenure_.is_multi() ? shared_sql::wait_all : sql::wait_one,
                       attempt_parameters(tenure_)};
     call.parameters.push_back(wait == never ? Value() : interval_literal(wait));
     if (!tenure_.is_multi())
@@ -295,15 +273,17 @@ Statement Acquisition::call_to_acquire(Usec wait) const {
 
 // A failure rolls back the grant too, except for a hand-over, and the caller repeats both.
 Response Acquisition::request_note() {
-    const Statement note = {for_each_lease("@.lease_set_note(l.name, $3, $4, l.token)"),
-                            lease_parameters(tenure_, options_.note)};
-    Response response = requests_.exec(note);
-#ifndef LIBPQ_HAS_PIPELINING
-    // Here the grant has committed, and resume_tenure() cannot prove that for every hosted token.
-    while (requests_.back_off(response))
-        response = requests_.exec(note);
-#endif
-    return response;
+    return requests_.exec(
+        {.sql = shared_sql::set_note,
+         .parameters = {array_literal(tenure_.names), array_literal(tenure_.tokens), tenure_.owner,
+                        options_.note},
+         .is_attempt = true});
+}
+
+// Returns true if another owner visibly holds one of the leases, or one is cooling.
+bool Acquisition::is_taken() {
+    return requests_.exec({shared_sql::is_taken, {array_literal(tenure_.names), tenure_.owner}})
+        .is_true();
 }
 
 // Returns if the run has to make another attempt, and otherwise throws.
@@ -315,8 +295,10 @@ void Acquisition::handle_refusal(const Response &refusal) {
     }
     if (options_.once && delay_.await_turn(attempt_.checked_key()))
         return;
-    if (doubt_)
+    if (doubt_ && !is_taken()) {
+        requests_.throw_if_signaled();
         throw Failure(exit_unavailable, *doubt_);
+    }
     check_key(); // the key may have succeeded meanwhile, and then there is no conflict
     requests_.throw_if_signaled();
     if (recovery_end)

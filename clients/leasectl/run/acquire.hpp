@@ -24,7 +24,6 @@ public:
 
 private:
     Response query(const Statement &statement, const char *prefix = "");
-    void check_option(const char *option, const char *sql, const std::string &value);
     void wait_until_due();
     void skip_if_used(bool was_used) const;
     KeyState check_key();
@@ -34,9 +33,11 @@ private:
     void handle_doubt(const Response &failure);
     void settle_shared_tenure();
     std::optional<Response> resume_tenure();
+    Value tokens_in(const Response &response) const;
     Response request_grant(Usec left);
     Statement call_to_acquire(Usec wait) const;
     Response request_note();
+    bool is_taken();
     void handle_refusal(const Response &refusal);
     bool start_run();
     bool request_start();
@@ -53,7 +54,7 @@ private:
     Delay delay_;
     Tenure tenure_;
     Place place_;
-    Value doubt_;                   // the error of a lost attempt that may cause the next refusal
+    Value doubt_;                   // the error of a lost attempt that may cause the refusals
     bool may_be_held_ = false;      // also true while an attempt is in doubt
     bool may_have_started_ = false; // the server has recorded a start, or its response was lost
     Usec start_by_ = never;         // when the window of --within closes

@@ -9,52 +9,6 @@
 
 namespace leasectl {
 
-namespace {
-
-// All statements for a key begin with the parameters name, period, zone, start, attempts and key.
-constexpr const char *check_call = "@.lease_run_check($1, $2::pg_catalog.interval, $3,"
-                                   " $4::pg_catalog.interval, $5::pg_catalog.int4, $6)";
-
-// The end of the key's last failed attempt, or the start of a lost one.
-constexpr const char *last_attempt = R"((
-    SELECT pg_catalog.max(COALESCE(r.finished_at, r.started_at))
-      FROM @.lease_runs AS r
-     WHERE r.name OPERATOR(pg_catalog.=) $1 AND r.key OPERATOR(pg_catalog.=) c.key
-       AND r.state OPERATOR(pg_catalog.<>) 'running'))";
-
-// The times between which the key may start, unless it has an attempt. $7 is --within.
-constexpr const char *unused_window = R"((
-    SELECT pg_catalog.format('from %s to %s, and it is now %s (%s)',
-               pg_catalog.to_char(pg_catalog.timezone(zone, c.period_start), pattern),
-               pg_catalog.to_char(pg_catalog.timezone(zone, c.period_start OPERATOR(pg_catalog.+)
-                                                            $7::pg_catalog.interval), pattern),
-               pg_catalog.to_char(pg_catalog.timezone(zone, pg_catalog.clock_timestamp()), pattern), zone)
-      FROM (VALUES (COALESCE($3, 'UTC'), 'YYYY-MM-DD HH24:MI:SS')) AS v (zone, pattern)
-     WHERE NOT EXISTS (SELECT FROM @.lease_runs AS r
-                        WHERE r.name OPERATOR(pg_catalog.=) $1 AND r.key OPERATOR(pg_catalog.=) c.key)))";
-
-// Behind a pooler, a request that waits for a lock ties up a server connection that renewals need.
-// Only retries use this setting, because RDS Proxy pins a connection that has sent set_config.
-constexpr const char *without_wait = " FROM pg_catalog.set_config('lock_timeout', '20ms', true)";
-
-// The columns that Attempt::check() selects.
-enum : std::size_t {
-    run_key,
-    is_due,
-    has_succeeded,
-    warning,
-    overlap,
-    period_age,
-    window,
-    attempt_age
-};
-
-std::string seconds_since(const std::string &time) {
-    return "EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) " + time + ")";
-}
-
-} // namespace
-
 Attempt::Attempt(const RunOptions &options, Session &session)
     : options_(options), session_(session), once_(options.once.value_or(OnceOptions())) {}
 
@@ -64,14 +18,11 @@ std::vector<Value> Attempt::parameters() const {
 }
 
 Statement Attempt::check() const {
-    Statement query = {
-        "SELECT c.key, c.due, c.succeeded, c.warning, c.overlap, " +
-            (once_.within ? seconds_since("c.period_start") + ", " + unused_window : "NULL, NULL") +
-            ", " + (once_.retry_after ? seconds_since(last_attempt) : "NULL") + " FROM " +
-            check_call + " AS c",
-        parameters(), Commit::immediate, true};
-    if (once_.within)
-        query.parameters.emplace_back(interval_literal(*once_.within));
+    Statement query = {sql::check_key, parameters(), Commit::immediate, true};
+    if (once_.within || once_.retry_after) {
+        query.sql = sql::check_key_and_times;
+        query.parameters.push_back(once_.within ? Value(interval_literal(*once_.within)) : Value());
+    }
     return query;
 }
 
@@ -82,37 +33,42 @@ Statement Attempt::start() const {
 }
 
 KeyState Attempt::read_key_state(const Response &response) {
-    const Row &row = response.rows[0];
-    once_.key = row[run_key];
-    overlap_ = row[overlap];
+    const Record &row = response.rows[0];
+    once_.key = row["key"];
+    overlap_ = row["overlap"];
     // The server repeats its warnings at each check, and the one about a long run with a new time.
-    if (row[warning] && row[warning] != warning_ && (!warning_ || row[is_due] != "t")) {
-        say("warning: " + printable(*row[warning]));
-        warning_ = row[warning];
+    if (row["warning"] && row["warning"] != warning_ && (!warning_ || row["due"] != "t")) {
+        say("warning: " + printable(*row["warning"]));
+        warning_ = row["warning"];
     }
     return state_of(row);
 }
 
-KeyState Attempt::state_of(const Row &row) const {
+KeyState Attempt::state_of(const Record &row) const {
     const std::string key = "the key " + quoted(*once_.key) + " of " + quoted(options_.name);
     const std::string advice =
         "; to let it run again: leasectl forget " + shell_operands({options_.name, *once_.key});
-    const Usec time_left = row[period_age] ? *once_.within - read_seconds(*row[period_age]) : never;
-    const Usec pause = row[attempt_age] ? *once_.retry_after - read_seconds(*row[attempt_age]) : 0;
+    const Usec time_left = once_.within && row["period_age"]
+                               ? *once_.within - read_seconds(*row["period_age"])
+                               : never;
+    const Usec pause = once_.retry_after && row["attempt_age"]
+                           ? *once_.retry_after - read_seconds(*row["attempt_age"])
+                           : 0;
     KeyState state;
-    state.has_succeeded = row[has_succeeded] == "t";
-    state.is_open = !state.has_succeeded && row[is_due] == "t" && time_left > 0;
+    state.has_succeeded = row["succeeded"] == "t";
+    state.is_open = !state.has_succeeded && row["due"] == "t" && time_left > 0;
     state.start_by = later(boot_now(), time_left);
     if (state.has_succeeded) {
         state.reason = key + " has already succeeded" + advice;
-    } else if (row[is_due] != "t") {
+    } else if (row["due"] != "t") {
         state.needs_attention = !once_.period; // no later period will run the job
         state.reason = key + " has used up its attempts (--attempts " +
                        std::to_string(once_.attempts) + ")" + advice;
-    } else if (time_left <= 0 && row[window]) {
+    } else if (time_left <= 0 && row["unused_window"]) {
         state.needs_attention = true; // no other machine has reported this key, and no run shows it
         state.reason = "it is too late for " + key +
-                       ", which has not run: --start and --within allow a start " + *row[window];
+                       ", which has not run: --start and --within allow a start " +
+                       *row["unused_window"];
     } else if (time_left <= 0) {
         state.reason = "it is too late for " + key + ": its period began " +
                        format_duration(*once_.within - time_left) + " ago (--within)";
@@ -127,7 +83,7 @@ KeyState Attempt::state_of(const Row &row) const {
 // With --within, an overlap is intentional: the start time was changed, or the job has a second
 // cron line.
 bool Attempt::read_start(const Response &response) {
-    number_ = response.rows[0][0];
+    number_ = response.rows[0].value();
     if (number_ && overlap_ && !once_.within)
         say("warning: " + printable(*overlap_));
     return has_started();
@@ -167,17 +123,17 @@ int Attempt::finish(const Tenure &tenure, Renewals &renewals, const Signals &sig
     const bool succeeded = outcome.is_success();
     const std::string &token = tenure.token_of(options_.name);
     const std::vector<Value> end = {options_.name, token, succeeded ? "t" : "f", outcome.detail()};
-    const Response response = recording.exec(
-        {shared_sql::run_finish, end}, {std::string(shared_sql::run_finish) + without_wait, end});
+    const Response response =
+        recording.exec({shared_sql::run_finish, end}, {sql::run_finish_nowait, end});
     if (response.ok)
         return succeeded ? exit_ok : exit_no;
     // The run may already have been finished by the command, or by a request whose response was
     // lost.
     const Statement reading = {shared_sql::run_state, {options_.name, once_.key, token}};
-    const std::vector<Row> record = response.sqlstate == not_in_prerequisite_state
-                                        ? recording.exec(reading, reading).rows
-                                        : std::vector<Row>();
-    const Value state = record.empty() ? Value() : record[0][0];
+    const std::vector<Record> record = response.sqlstate == not_in_prerequisite_state
+                                           ? recording.exec(reading, reading).rows
+                                           : std::vector<Record>();
+    const Value state = record.empty() ? Value() : record[0].value();
     if (state == "succeeded")
         return exit_ok;
     if (state == "failed") {

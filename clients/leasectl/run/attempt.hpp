@@ -53,7 +53,7 @@ public:
 
 private:
     std::vector<Value> parameters() const;
-    KeyState state_of(const Row &row) const;
+    KeyState state_of(const Record &row) const;
     void report_no_record(const std::string &detail, const Response &failure) const;
 
     const RunOptions &options_;

@@ -1,6 +1,7 @@
 #include "leasectl/run/delay.hpp"
 
 #include "leasectl/db/arguments.hpp"
+#include "leasectl/db/statements.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 
@@ -10,56 +11,27 @@ namespace leasectl {
 
 namespace {
 
-// In both queries, $1 is the name and $2 is when the run was due. Without the comment, Pgpool could
-// send them to a standby.
-
-// Returns whether to try again, by the rule of run_is_pending in clients/statements.sql. It differs
-// in taking several names, and a time on the server's clock.
-constexpr const char *turn_query = R"(/*NO LOAD BALANCE*/
-    SELECT COALESCE(
-        (SELECT pg_catalog.bool_and(r.key OPERATOR(pg_catalog.<>) $3) FROM @.lease_runs AS r
-          WHERE r.name OPERATOR(pg_catalog.=) $1 AND r.succeeded IS NULL
-            AND r.state OPERATOR(pg_catalog.=) 'running'),
-        NOT EXISTS (SELECT FROM @.leases AS l
-                     WHERE l.name OPERATOR(pg_catalog.=) ANY ($4::pg_catalog.text[])
-                       AND l.state OPERATOR(pg_catalog.=) ANY ('{held,cooling}')
-                       AND (EXTRACT(epoch FROM l.acquired_at) OPERATOR(pg_catalog.<) $2::pg_catalog.numeric
-                            OR (l.state OPERATOR(pg_catalog.=) 'cooling' OR l.acquired_at OPERATOR(pg_catalog.<)
-                                   (pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) '1 min'::pg_catalog.interval))
-                               AND NOT EXISTS (SELECT FROM @.lease_runs AS r WHERE r.name OPERATOR(pg_catalog.=) $1
-                                                  AND r.started_at OPERATOR(pg_catalog.>=) l.acquired_at)))))";
-
-// A release leaves its time in `expiry`, or else the end of its --keep. Every machine acquires the
-// first lease of the job, so the others do not matter, and other jobs may have used them.
-constexpr const char *usage_query = R"(/*NO LOAD BALANCE*/
-    SELECT EXTRACT(epoch FROM CASE WHEN is_unreleased THEN acquired_at ELSE expiry END)
-               OPERATOR(pg_catalog.>) $2::pg_catalog.numeric,
-           is_unreleased, grants, takeovers, last_owner
-      FROM @.leases, LATERAL (SELECT state OPERATOR(pg_catalog.=) ANY ('{held,expired}')) AS s (is_unreleased)
-     WHERE name OPERATOR(pg_catalog.=) $1)";
-
-enum : std::size_t { is_used, is_unreleased, grants, takeovers, last_owner };
-
 // Counts acquisitions and releases. Every tenure ends in a release, unless it is taken over.
-long long count_events(const Row &usage) {
-    const long long acquisitions = std::stoll(usage[grants].value_or("0"));
-    const long long releases = acquisitions - std::stoll(usage[takeovers].value_or("0")) -
-                               (usage[is_unreleased] == "t" ? 1 : 0);
+long long count_events(const Record &usage) {
+    const long long acquisitions = std::stoll(usage["grants"].value_or("0"));
+    const long long releases = acquisitions - std::stoll(usage["takeovers"].value_or("0")) -
+                               (usage["is_unreleased"] == "t" ? 1 : 0);
     return acquisitions + releases;
 }
 
 // Returns true if the last tenure to end was this run's own. It has then expired before the command
 // could start, for example because an outage followed the grant.
-bool follows_own_tenure(const Row &usage, const RunOptions &options) {
-    return !options.owner_is_shared && usage[last_owner] == options.owner;
+bool follows_own_tenure(const Record &usage, const RunOptions &options) {
+    return !options.owner_is_shared && usage["last_owner"] == options.owner;
 }
 
 } // namespace
 
 std::optional<Usec> read_recovery_end(const Response &response) {
-    const Row &row = response.rows[0];
-    return row.size() > 1 && row[1] ? std::optional(boot_now() + read_seconds(*row[1]))
-                                    : std::nullopt;
+    const Record &row = response.rows[0];
+    return row.has("recovery") && row["recovery"]
+               ? std::optional(boot_now() + read_seconds(*row["recovery"]))
+               : std::nullopt;
 }
 
 std::string describe_recovery(Usec end) {
@@ -85,7 +57,8 @@ void Delay::sleep(Usec recovery_end, Usec start_by) {
 
 bool Delay::await_turn(const std::string &key) {
     if (!has_begun() ||
-        !query_({turn_query, {options_.name, due_at_server_, key, array_literal(options_.names)}})
+        !query_({sql::awaits_turn,
+                 {options_.name, key, array_literal(options_.names), due_at_server_}})
              .is_true())
         return false;
     requests_.pause_until(boot_now() + turn_poll_interval);
@@ -101,21 +74,21 @@ void Delay::expect_attempt(Usec recovery_end) {
 }
 
 bool Delay::was_used_before_attempt() {
-    const std::optional<Row> usage = read_usage();
+    const std::optional<Record> usage = read_usage();
     events_ = usage ? count_events(*usage) : 0;
-    return usage && (*usage)[is_used] == "t" && !follows_own_tenure(*usage, options_);
+    return usage && (*usage)["is_used"] == "t" && !follows_own_tenure(*usage, options_);
 }
 
 bool Delay::was_used_before_grant() {
-    const std::optional<Row> usage = read_usage();
+    const std::optional<Record> usage = read_usage();
     return usage && count_events(*usage) > events_ + (follows_own_tenure(*usage, options_) ? 2 : 1);
 }
 
 // Returns nothing if the run needs no such check, or if the lease has never been acquired.
-std::optional<Row> Delay::read_usage() {
+std::optional<Record> Delay::read_usage() {
     if (!has_begun() || options_.once)
         return std::nullopt;
-    const Response response = query_({usage_query, {options_.name, due_at_server_}});
+    const Response response = query_({sql::usage, {options_.name, due_at_server_}});
     return response.rows.empty() ? std::nullopt : std::optional(response.rows[0]);
 }
 

@@ -10,13 +10,8 @@
 
 namespace leasectl {
 
-// Follows the first column of a SELECT, and adds the time until the recovery period ends. A FROM
-// item is evaluated before an attempt, so a period that ends in between cannot cause a skip.
-inline constexpr const char *and_recovery =
-    ", EXTRACT(epoch FROM r.until OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp())"
-    " FROM @.lease_recovery_end() AS r (until)";
-
-// Returns when the period ends that such a statement reports, or nothing outside a period.
+// Returns when the period ends that the response to an attempt reports, or nothing outside a
+// period.
 std::optional<Usec> read_recovery_end(const Response &response);
 std::string describe_recovery(Usec end);
 
@@ -43,7 +38,7 @@ public:
     bool was_used_before_grant();
 
 private:
-    std::optional<Row> read_usage();
+    std::optional<Record> read_usage();
     void expect_attempt(Usec recovery_end);
 
     const RunOptions &options_;

@@ -1,6 +1,7 @@
-// The place of a run that waits behind a pooler. A blocking wait would occupy a server connection
-// and stall a pause of the pooler, so the run polls, and the server keeps its turn in the queue.
-// doc/internals/waiting.md has the protocol.
+// The place of a run that waits by polling, while the server keeps its turn in the queue. Behind a
+// pooler, a blocking wait would occupy a server connection and stall a pause. The hosted script
+// would grant the lease to a blocked waiter whose client has vanished. doc/internals/waiting.md has
+// the protocol.
 #pragma once
 
 #include "leasectl/db/session.hpp"
@@ -23,8 +24,6 @@ public:
     // not depend on the pooler's server connections having loaded the current lease.so.
     bool is_polling() const { return is_waiting_ && is_needed(); }
 
-    // Its first two columns are those of a plain attempt, except that it reports no recovery
-    // period.
     Statement poll() const;
 
     // Call this after a refusal if the wait continues. Returns the pause before the next poll.

@@ -1,6 +1,8 @@
 #include "leasectl/run/release.hpp"
 
+#include "leasectl/db/arguments.hpp"
 #include "leasectl/db/retry.hpp"
+#include "leasectl/db/statements.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 
@@ -11,10 +13,11 @@ std::optional<bool> release(Session &session, const Tenure &tenure, std::optiona
     // Without tokens, the acquisition is in doubt. Its expiry is unknown, and the server's warning
     // that the owner holds no lease would be a false alarm.
     const bool may_be_unheld = tenure.tokens.empty();
-    const Statement statement = {
-        for_each_lease("@.lease_release(l.name, $3, $4::pg_catalog.interval, l.token)"),
-        lease_parameters(tenure, keep ? Value(interval_literal(*keep)) : Value()),
-        Commit::immediate, may_be_unheld};
+    const Statement statement = {sql::release,
+                                 {array_literal(tenure.names), array_literal(tenure.tokens),
+                                  tenure.owner, keep ? Value(interval_literal(*keep)) : Value()},
+                                 Commit::immediate,
+                                 may_be_unheld};
     const auto [response, in_doubt] =
         retry(session, statement, until, may_be_unheld ? until : tenure.deadline());
     if (!response.ok)

@@ -1,13 +1,16 @@
 #include "leasectl/run/renewals.hpp"
 
+#include "leasectl/db/arguments.hpp"
+#include "leasectl/db/statements.hpp"
 #include "leasectl/text/duration.hpp"
 #include "leasectl/text/log.hpp"
 
 namespace leasectl {
 
 Statement renewal_of(const Tenure &tenure) {
-    return {for_each_lease("@.lease_renew(l.name, $3, $4::pg_catalog.interval, l.token)"),
-            lease_parameters(tenure, interval_literal(tenure.ttl))};
+    return {shared_sql::renew,
+            {array_literal(tenure.names), tenure.owner, interval_literal(tenure.ttl),
+             array_literal(tenure.tokens)}};
 }
 
 Renewals::Renewals(Session &session, Tenure &tenure, const ConnectionOptions &options)

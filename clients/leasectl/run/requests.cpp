@@ -128,6 +128,8 @@ void Requests::handle_failure(const Response &failure, const std::string &messag
     session_.close();
 }
 
+// After a serialization failure, sleeps briefly and returns true, a limited number of times.
+// Unrelated leases can cause that failure, so the caller retries even after the wait has ended.
 // The delay is random, because jobs that cron has started together would collide again.
 bool Requests::back_off(const Response &response) {
     if (response.sqlstate != serialization_failure || response.disconnected ||

@@ -37,12 +37,8 @@ public:
     Usec sent_at() const { return sent_at_; } // when the last statement was sent
 
     // Throws with this message if the error is permanent. Otherwise prepares for a retry, which
-    // needs a new session unless back_off() allows it.
+    // needs a new session except after a serialization failure.
     void handle_failure(const Response &failure, const std::string &message);
-
-    // After a serialization failure, sleeps briefly and returns true, a limited number of times.
-    // Unrelated leases can cause that failure, so the caller retries even after the wait has ended.
-    bool back_off(const Response &response);
 
     // Call this after an attempt of a wait has worked, so that the failures of a long wait do not
     // add up to ever longer delays.
@@ -56,6 +52,7 @@ public:
     void throw_if_signaled();
 
 private:
+    bool back_off(const Response &response);
     void open(Usec deadline);
     void end_outage();
     void note_loss();

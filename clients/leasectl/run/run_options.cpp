@@ -82,10 +82,6 @@ void check(const RunOptions &options) {
         refuse_unexpanded_key(options.once->key.value_or(""));
     if (options.owner_is_shared && options.names.size() > 1)
         throw Failure(exit_usage, "--also and --owner cannot be used together");
-#ifndef LIBPQ_HAS_PIPELINING
-    if (options.note)
-        throw Failure(exit_usage, "--note needs leasectl to be built with libpq 14 or later");
-#endif
     if (options.ttl < min_ttl)
         throw Failure(exit_usage, "--ttl is " + format_duration(options.ttl) +
                                       ", but the minimum is " + format_duration(min_ttl));

@@ -25,14 +25,4 @@ std::vector<Value> attempt_parameters(const Tenure &tenure) {
             interval_literal(tenure.ttl)};
 }
 
-std::string for_each_lease(const std::string &call) {
-    return "SELECT pg_catalog.bool_and(" + call +
-           ") FROM ROWS FROM (pg_catalog.unnest($1::pg_catalog.text[]),"
-           " pg_catalog.unnest($2::pg_catalog.int8[])) AS l (name, token)";
-}
-
-std::vector<Value> lease_parameters(const Tenure &tenure, const Value &value) {
-    return {array_literal(tenure.names), array_literal(tenure.tokens), tenure.owner, value};
-}
-
 } // namespace leasectl

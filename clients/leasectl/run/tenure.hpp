@@ -45,11 +45,4 @@ struct Tenure {
 // Returns the parameters with which every attempt begins: the name or names, the owner and the TTL.
 std::vector<Value> attempt_parameters(const Tenure &tenure);
 
-// Returns a statement that calls a function for each lease, and returns true if all calls do. The
-// call can use l.name and l.token, and $3 is the owner.
-std::string for_each_lease(const std::string &call);
-
-// Returns the parameters of such a statement. `value` is $4.
-std::vector<Value> lease_parameters(const Tenure &tenure, const Value &value);
-
 } // namespace leasectl

@@ -1,19 +1,23 @@
-# The statements of the client libraries, as clients/generate-statements.pl writes them, ignore search_path. The one that
-# inspects a connection refuses exactly the roles whose job could start and then fail.
+# The statements of the client libraries and of leasectl, as clients/generate-statements.pl writes them, ignore search_path.
+# The one that inspects a connection refuses exactly the roles whose job could start and then fail.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
+use File::Path qw(make_path);
 use Lease::Node;
 use Lease::Session;
 use List::Util qw(uniq);
-use PostgreSQL::Test::Utils qw(slurp_file);
+use PostgreSQL::Test::Utils qw(append_to_file run_command slurp_file system_or_bail);
 use Test::More;
 
 my $schema = '"Our Leases"';
 my $role = '"Night ""Shift"""';
-my %statements = slurp_file("$FindBin::Bin/../../../clients/go/lease/sql.go") =~ /^const sql(\w+) = "(.*)"$/gm;
+my $clients = "$FindBin::Bin/../../../clients";
+my %statements = (
+	slurp_file("$clients/go/lease/sql.go") =~ /^const sql(\w+) = "(.*)"$/gm,
+	slurp_file("$clients/leasectl/db/sql.hpp") =~ /^inline constexpr const char \*(\w+) = "(.*)";$/gm);
 my $words = join ',', uniq map { /\b[a-z]\w+/g } values %statements;
 
 # Shadows each operator, and each function, type and table whose name occurs in a statement.
@@ -54,7 +58,7 @@ sub parsed
 	my ($sql, $path) = @_;
 	$sql = $sql =~ s/\@\./$schema./gr =~ s/\$\d/NULL/gr;
 	$sql = $sql =~ s/^CALL .*?\(/ROW(/r =~ s/\w+ => //gr;    # A function can contain only the arguments of a CALL.
-	$sql = "SELECT $sql" if $sql !~ /SELECT/;
+	$sql = "SELECT $sql" if $sql !~ /SELECT|DELETE/;
 	$admin->must("BEGIN; SET LOCAL search_path = $path; CREATE FUNCTION public.parsed() RETURNS void BEGIN ATOMIC $sql; END");
 	my $tree = $admin->must(q{RESET search_path; SELECT prosqlbody FROM pg_proc WHERE proname = 'parsed'});
 	$admin->must('ROLLBACK');
@@ -108,6 +112,24 @@ sub check_privileges
 	return is(inspect('refusal'), '', 'the GRANT works despite the overload, which needs no privilege');
 }
 
+# Returns what a copy of the generator says about a statement.
+sub generator_error
+{
+	my ($sql) = @_;
+	my $dir = PostgreSQL::Test::Utils::tempdir();
+	make_path(map { "$dir/$_" } qw(cpp/src go/lease java/src/main/java/pg_lease leasectl/db node/lib python/pg_lease/_db));
+	system_or_bail('cp', "$clients/generate-statements.pl", $dir);
+	append_to_file("$dir/statements.sql", "-- part: sum\n1 + 2\n");
+	append_to_file("$dir/leasectl/statements.sql", "-- name: sample()\nSELECT $sql\n");
+	return (run_command([ $^X, "$dir/generate-statements.pl" ]))[1];
+}
+
+like(generator_error($_), qr/^sample: two operators need parentheses/, "the generator refuses $_")
+  for '1 + 2 * 3', '<sum> * 3', 'abs(1 + 2 * 3)', '1 + abs(2) * 3', '1 + COALESCE(2, 3) * 3', 'ARRAY[1 + 2 * 3]', q{'a' = CURRENT_USER || 'b'},
+  '1 + CASE WHEN true THEN 2 END * 3', 'CASE WHEN 1 = 2 - 1 THEN 0 END', '1 + 2 = ANY (ARRAY[3])';
+is(generator_error($_), '', "the generator accepts $_")
+  for '1 + (2 * 3)', '(<sum>) * 3', '1 + 2, 2 * 3', '1 = 2 OR 2 = 3', '1 + abs(2 * -3)', q{'1 + 2 * 3 (' || 'a'}, '1 + CASE WHEN 1 = 2 THEN 2 * 3 END';
+
 connect_to_new('extension');
 like(inspect('problem'), qr/^lease is not installed in this database: run CREATE/, 'a database without lease has a problem');
 $admin->must(q{CREATE EXTENSION lease VERSION '1.2'});
@@ -124,7 +146,8 @@ $node->safe_psql('hosted', "SET search_path = $schema;\n" . slurp_file("$FindBin
 $admin->must($create_decoys);
 is(inspect('problem, schema, may_release_async'), "|$schema|t", 'the hosted script is found');
 
-cmp_ok(scalar keys %statements, '>', 30, 'the statements are read');
+cmp_ok(scalar(grep { /^[A-Z]/ } keys %statements), '>', 30, "the libraries' statements are read");
+cmp_ok(scalar(grep { /^[a-z]/ } keys %statements), '>', 30, 'so are those of leasectl');
 for my $name (sort keys %statements)
 {
 	my $sql = $statements{$name};

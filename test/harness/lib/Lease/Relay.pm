@@ -55,7 +55,8 @@ sub new
 #   swallow PATTERN   the next statement like that reaches the server, but its answer is lost, and the
 #                     connection breaks
 #   requests          returns the names of the requests so far: "connect", or the first lease function or view
-#                     that a statement qualifies with a schema, or "query". Repeats are NAME#2, NAME#3 and so on.
+#                     other than lease_recovery_end that a statement qualifies with a schema, or "query".
+#                     Repeats are NAME#2, NAME#3 and so on.
 #   fault drop|hang request|response NAME
 #                     at that request, or at its response, the connection breaks or stalls
 #   linger            cancel requests reach the server, but their connections stay open, as with a busy pooler
@@ -106,7 +107,7 @@ sub _note_request
 	my ($self, $data) = @_;
 	my $is_startup = $data =~ /^\0...\0\x03/s;
 	return '' if !$is_startup && $data !~ /^P/;
-	my $name = $is_startup ? 'connect' : $data =~ /\.(lease\w+)/ ? $1 : 'query';
+	my $name = $is_startup ? 'connect' : $data =~ /\.(lease(?!_recovery_end)\w+)/ ? $1 : 'query';
 	my $count = ++$self->{counts}{$name};
 	$name .= "#$count" if $count > 1;
 	$self->{requests} .= "$name ";
