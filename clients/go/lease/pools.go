@@ -52,7 +52,7 @@ type pgxpoolStat interface {
 // pgxpoolOf returns the *pgxpool.Pool behind a connector of stdlib.GetPoolConnector, or the zero Value.
 func pgxpoolOf(connector reflect.Value) reflect.Value {
 	pool := privateOfPgx(connector, "pool")
-	if pool.Kind() != reflect.Pointer || pool.IsNil() || !isOfPackage(pool.Type().Elem(), pgx5Path) {
+	if pool.Kind() != reflect.Pointer || pool.IsNil() || !isOfPackage(pool.Type().Elem(), pgxPath) {
 		return reflect.Value{}
 	}
 	return reflect.NewAt(pool.Type().Elem(), pool.UnsafePointer())

@@ -166,7 +166,7 @@ func TestUserTimeoutOfAURLWins(t *testing.T) {
 		s.use(lease.Open(s.driver, "postgres:///"+s.database+"?application_name=mine"))
 		s.is(s.run("job"), nil)
 		s.equal(s.query("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'mine'"), "1")
-	}, "pgx/v5", "pgx/v4", "postgres")
+	})
 }
 
 // slowAddress returns the settings for a way to the server on which each login takes that long.

@@ -18,7 +18,7 @@ import (
 
 const twoServers = "../../cpp/test/two-servers"
 
-var listDrivers = []string{"pgx/v5", "pgx/v4", "postgres"} // With these, the library chooses among several hosts.
+var listDrivers = []string{"pgx/v5", "postgres"} // With these, the library chooses among several hosts.
 
 // A pair is a stage with its own primary and standby. Its db and leases follow the primary.
 type pair struct {

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	pgx4 "github.com/jackc/pgx/v4"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 	"gorm.io/driver/postgres"
@@ -21,8 +20,7 @@ func TestEachKindOfTransactionShowsWhetherItIsOpen(t *testing.T) {
 		s.exec("CREATE EXTENSION pg_stat_statements")
 		const quietReleases = `SELECT COALESCE(sum(calls), 0) FROM pg_stat_statements JOIN pg_database ON oid = dbid
 			WHERE datname = current_database() AND query ~ 'lease_release_each\(|^SELECT lease_internal.release_async'`
-		pool, old := s.pgxpool(""), must(pgx4.Connect(background, s.dsn))
-		defer old.Close(background)
+		pool := s.pgxpool("")
 		orm := must(gorm.Open(postgres.New(postgres.Config{Conn: s.db}), &gorm.Config{PrepareStmt: true}))
 		for kind, fence := range map[string]func(*lease.Lease) (commit func() error){
 			"pgxpool": func(l *lease.Lease) func() error {
@@ -33,11 +31,6 @@ func TestEachKindOfTransactionShowsWhetherItIsOpen(t *testing.T) {
 			"savepoint": func(l *lease.Lease) func() error {
 				tx := must(pool.Begin(background))
 				s.is(pgx.BeginFunc(background, tx, func(inner pgx.Tx) error { return lease.FencePgx(background, l, inner) }), nil)
-				return func() error { return tx.Commit(background) }
-			},
-			"pgx 4": func(l *lease.Lease) func() error {
-				tx := must(old.Begin(background))
-				s.is(lease.FencePgx(background, l, tx), nil)
 				return func() error { return tx.Commit(background) }
 			},
 			"GORM": func(l *lease.Lease) func() error {

@@ -48,7 +48,7 @@ func TestBorrowedConnectionReleasesAsynchronouslyOnlyOutsideATransaction(t *test
 		must(pool.Exec("BEGIN"))
 		s.is(s.run("job"), nil)
 		s.equal(s.asyncReleases(), "1")
-	}, "pgx/v4", "postgres") // The pool of pgx 5 discards a connection that is in a transaction.
+	}, "postgres") // The pool of pgx discards a connection that is in a transaction.
 }
 
 func TestMissingAsynchronousReleaseCostsNoConnection(t *testing.T) {

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/jackc/pgx/v4/stdlib"
 	"github.com/jackc/pgx/v5/pgxpool"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	"github.com/lib/pq"
@@ -92,7 +91,7 @@ func test(t *testing.T, body func(*stage), drivers ...string) {
 	}
 }
 
-var allDrivers = []string{"pgx/v5", "pgx/v4", "postgres", "wrapper"}
+var allDrivers = []string{"pgx/v5", "postgres", "wrapper"}
 
 func (s *stage) open(dsn string, settings ...lease.Setting) *lease.Leases {
 	leases := must(lease.OpenWith(s.driver, s.dsn+dsn, append(settings, lease.Log(s.note))...))

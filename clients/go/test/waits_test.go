@@ -27,7 +27,7 @@ func TestWaitsShareOneEntryOfPgStatStatements(t *testing.T) {
 		}
 		s.equal(s.query(`SELECT array_agg(calls) FROM pg_stat_statements JOIN pg_database ON oid = dbid
 			WHERE datname = current_database() AND query ~ '^CALL'`), "{5}")
-	}, "pgx/v5", "pgx/v4", "postgres")
+	})
 }
 
 func TestWaitForTheWorksOwnLeaseIsNamedInTheLog(t *testing.T) {

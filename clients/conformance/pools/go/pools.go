@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	stdlib4 "github.com/jackc/pgx/v4/stdlib"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
@@ -23,9 +22,8 @@ var (
 	query = os.Getenv("POOL_QUERY")
 	user  atomic.Value
 
-	pgx5Driver = connector{stdlib.GetDefaultDriver(), "default_query_exec_mode=exec"}
-	pgx4Driver = connector{stdlib4.GetDefaultDriver(), "statement_cache_mode=describe"}
-	pqDriver   = connector{&pq.Driver{}, "binary_parameters=yes"}
+	pgxDriver = connector{stdlib.GetDefaultDriver(), "default_query_exec_mode=exec"}
+	pqDriver  = connector{&pq.Driver{}, "binary_parameters=yes"}
 )
 
 // The pools of the library's page
@@ -34,10 +32,9 @@ var pools = map[string]func() pool{
 	"pgxpool_veto":     func() pool { return ofPgxpool(examples.OpenLeases, hasTenant) },
 	"pgxpool_settings": func() pool { return ofPgxpool(openWithSettings, requireTenant) },
 	"pgxpool_lending":  func() pool { return ofPgxpool(openWithPoolConnector, requireTenant) },
-	"sql_fallback":     func() pool { return ofDB(pgx5Driver, openWithFallback) },
+	"sql_fallback":     func() pool { return ofDB(pgxDriver, openWithFallback) },
 	"sql_fallback_pq":  func() pool { return ofDB(pqDriver, openWithFallback) },
-	"sql_pgx":          func() pool { return ofDB(pgx5Driver, openDB) },
-	"sql_pgx4":         func() pool { return ofDB(pgx4Driver, openDB) },
+	"sql_pgx":          func() pool { return ofDB(pgxDriver, openDB) },
 	"sql_pq":           func() pool { return ofDB(pqDriver, openDB) },
 }
 
@@ -72,7 +69,7 @@ type pool struct {
 }
 
 func ofPgxpool(open func(*pgxpool.Pool) (*lease.Leases, error), hook func(context.Context, *pgx.Conn) bool) pool {
-	config := must(pgxpool.ParseConfig(pgx5Driver.dsn()))
+	config := must(pgxpool.ParseConfig(pgxDriver.dsn()))
 	config.MaxConns = int32(size)
 	config.BeforeConnect = func(_ context.Context, settings *pgx.ConnConfig) error {
 		settings.User = user.Load().(string)
