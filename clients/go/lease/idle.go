@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,10 +63,11 @@ func (ic *idleConnections) take(req request, prefersNew bool) *session {
 	if last < 0 {
 		return nil
 	}
-	s := ic.idle[last]
+	index := last
 	if req.purpose == forRecord { // A record may lose its session, so the renewer keeps the one that responded last.
-		s = ic.idle[0]
+		index = 0
 	}
+	s := ic.idle[index]
 	if req.purpose != forRenewal && req.began-s.idleSince > idleTimeout { // A router may have dropped the connection.
 		ic.suspectBefore = req.began
 	}
@@ -75,7 +77,7 @@ func (ic *idleConnections) take(req request, prefersNew bool) *session {
 	if isForOthers && req.purpose == forWait || prefersNew && (ic.isSuspect(s) || wantsSecond) {
 		return nil
 	}
-	ic.idle = without(ic.idle, s)
+	ic.idle = slices.Delete(ic.idle, index, index+1)
 	ic.assign(s, req.purpose)
 	return s
 }
@@ -159,7 +161,7 @@ func (ic *idleConnections) put(s *session) {
 		ic.queue[0] <- callResult[*session]{value: s}
 		ic.queue = ic.queue[1:]
 	case s.isBorrowed && len(ic.idle) > 0:
-		ic.idle = append([]*session{s}, ic.idle...)
+		ic.idle = slices.Insert(ic.idle, 0, s)
 	default:
 		ic.idle = append(ic.idle, s)
 	}
@@ -212,7 +214,7 @@ func (ic *idleConnections) enqueue(p purpose) (position queuePosition, hasAny bo
 		position <- callResult[*session]{value: ic.idle[0]}
 		ic.idle = ic.idle[1:]
 	case p == forRenewal:
-		ic.queue = append([]queuePosition{position}, ic.queue...)
+		ic.queue = slices.Insert(ic.queue, 0, position)
 	default:
 		ic.queue = append(ic.queue, position)
 	}
@@ -229,7 +231,7 @@ func (ic *idleConnections) enqueueRenewal() queuePosition {
 		position <- callResult[*session]{value: ic.idle[last]}
 		ic.idle = ic.idle[:last]
 	} else {
-		ic.queue = append([]queuePosition{position}, ic.queue...)
+		ic.queue = slices.Insert(ic.queue, 0, position)
 	}
 	return position
 }
@@ -238,7 +240,7 @@ func (ic *idleConnections) enqueueRenewal() queuePosition {
 func (ic *idleConnections) dequeue(position queuePosition) {
 	ic.mutex.Lock()
 	defer ic.mutex.Unlock()
-	ic.queue = without(ic.queue, position)
+	ic.queue = slices.DeleteFunc(ic.queue, func(each queuePosition) bool { return each == position })
 	close(position)
 }
 

@@ -15,9 +15,7 @@ type place struct {
 // notePosition stores the position that a poll has reported. If the server could keep no place, that counts as 1.
 func (p *place) notePosition(response string) {
 	position, _ := strconv.Atoi(response)
-	if position < 1 {
-		position = 1
-	}
+	position = max(position, 1)
 	if position != p.position {
 		p.position, p.movedAt = position, now()
 	}

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -127,7 +128,7 @@ func (a *acquisition) staysDelayed() (bool, error) {
 	var response string
 	err := a.components.connections.call(a.ctx, a.newRequest(forCall), func(s *session) (err error) {
 		response, err = s.execute(a.ctx, a.options.attemptTimeout(),
-			query(sqlRunIsPending, a.Names[0], a.RunKey, orDefault(a.options.run.attempts, "1"), interval(now()-a.began)))
+			query(sqlRunIsPending, a.Names[0], a.RunKey, cmp.Or[any](a.options.run.attempts, "1"), interval(now()-a.began)))
 		return err
 	})
 	return response == "true", err

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 )
@@ -72,14 +73,8 @@ func (w *roleWatcher) checkOnlySource(pool poolStats) {
 		c.first.Store(nil)
 		return
 	}
-	var inUse []*connections
-	for _, old := range w.retired {
-		if old.hasSessions() {
-			inUse = append(inUse, old)
-		}
-	}
-	w.retired = inUse
-	if roles := len(inUse) + 2; roles >= pool.size { // The two are the present role and a new one.
+	w.retired = slices.DeleteFunc(w.retired, func(old *connections) bool { return !old.hasSessions() })
+	if roles := len(w.retired) + 2; roles >= pool.size { // The two are the present role and a new one.
 		return
 	}
 	timeout := roleCheckTimeout
