@@ -40,9 +40,10 @@ func (s *server) mayPoll(l *Lease) bool {
 	return s.mayPollOne
 }
 
-// mustPoll reports whether a blocking wait could occupy a pooler's server connection, and can be avoided.
+// mustPoll reports whether a blocking wait could occupy a pooler's server connection or outlive its client, and can be
+// avoided.
 func (a *acquisition) mustPoll(s *server) bool {
-	return s.mayBePooled && !a.leases.waits.isChosen && s.mayPoll(a.Lease)
+	return (s.mayBePooled || s.prefersPolling) && !a.leases.waits.isChosen && s.mayPoll(a.Lease)
 }
 
 // pollAlone polls without a batch.

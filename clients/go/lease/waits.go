@@ -20,7 +20,7 @@ type waits struct {
 	fullUntil atomic.Int64  // Until this instant, the server is assumed to have no spare connections.
 	onServer  atomic.Int64  // This many waiters block on the server.
 	polling   atomic.Int64  // This many waiters are polling or looking for a slot.
-	isChosen  bool          // The application has passed Waits, so waiters block even behind a pooler.
+	isChosen  bool          // The application has passed Waits, so waiters block even where they would otherwise poll.
 
 	// The mutex guards queues and its lists.
 	mutex  sync.Mutex

@@ -55,6 +55,7 @@ func TestWaitsBesideASmallPoolLogInIfTheLimitHasRoom(t *testing.T) {
 
 func TestWaitsLeaveThePoolItsPartOfALimitThatOthersShare(t *testing.T) {
 	test(t, func(s *stage) {
+		s.needsExtension() // With the default settings, waiters on the hosted script never block.
 		s.exec("CREATE EXTENSION pg_stat_statements")
 		pool, others := s.useFallback(6, 3), s.pool("user="+s.database)
 		putBack := checkOut(others, 3)

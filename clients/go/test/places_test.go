@@ -66,7 +66,7 @@ func TestWaiterContinuesWhenItMayNoLongerPoll(t *testing.T) {
 		waiter := start(func() error { return s.run("job", forever) })
 		s.awaitPlaces(1)
 		s.exec("REVOKE EXECUTE ON FUNCTION lease_poll FROM PUBLIC, app")
-		s.awaitWaiters(1)
+		s.await("SELECT count(pid) = 1 FROM lease_waiters WHERE kind = 'acquire'")
 		s.is(held.end(nil), nil)
 		s.is(<-waiter, nil)
 	}, "opaque")

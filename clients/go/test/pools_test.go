@@ -97,6 +97,7 @@ func TestWaiterLeavesAConnectionToCallsWhileThePoolIsFull(t *testing.T) {
 
 func TestWaiterBorrowsASingleConnectionOfAPgxpool(t *testing.T) {
 	test(t, func(s *stage) {
+		s.needsExtension() // With the default settings, waiters on the hosted script never block.
 		pool, other := s.pgxpool("pool_max_conns=2"), s.hold("job", time.Hour)
 		s.use(lease.OpenConnector(stdlib.GetPoolConnector(pool)))
 		waiter := start(func() error { return s.run("job", forever) })

@@ -199,10 +199,10 @@ func (s *stage) awaitLog(part string) {
 	s.until(func() bool { return strings.Contains(s.log(), part) })
 }
 
-// awaitWaiters counts only the waiters that block.
+// awaitWaiters counts only the waiters that block, except on the hosted script, where they poll by default.
 func (s *stage) awaitWaiters(count int) {
 	s.Helper()
-	s.await("SELECT count(pid) = $1 FROM lease_waiters WHERE kind = 'acquire'", count)
+	s.await("SELECT count(*) = $1 FROM lease_waiters WHERE kind = 'acquire' AND (pid IS NOT NULL OR $2)", count, isHosted)
 }
 
 func (s *stage) awaitRenewal(name string) {

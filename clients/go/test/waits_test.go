@@ -17,6 +17,7 @@ import (
 
 func TestWaitsShareOneEntryOfPgStatStatements(t *testing.T) {
 	test(t, func(s *stage) {
+		s.leases = s.open("", lease.Waits(1))
 		s.exec("CREATE EXTENSION pg_stat_statements")
 		for i := range 5 {
 			held := s.hold(fmt.Sprint(i), time.Minute)
@@ -82,7 +83,7 @@ func TestWaiterThatHasSetItsRoleKeepsItsPlaceAndCancels(t *testing.T) {
 		role := s.role("NOINHERIT IN ROLE app")
 		s.exec("ALTER ROLE " + role + " SET role = app")
 		s.hold("job", time.Hour)
-		leases := s.open("user=" + role)
+		leases := s.open("user="+role, lease.Waits(1))
 		ctx, giveUp := context.WithCancel(background)
 		waiter := start(func() error { return leases.Run(ctx, "job", time.Second, idle, forever) })
 		s.awaitWaiters(1)
@@ -128,7 +129,7 @@ func TestWaitQueuesAgainAfterItsServerHasVanished(t *testing.T) {
 			before := failovers.Load()
 			return deafConn{conn, silence, func() bool { return failovers.Load() > before }}, err
 		}
-		held, leases := s.hold("job", time.Hour), must(lease.OpenConnector(stdlib.GetConnector(*config), lease.Log(s.note)))
+		held, leases := s.hold("job", time.Hour), must(lease.OpenConnector(stdlib.GetConnector(*config), lease.Waits(1), lease.Log(s.note)))
 		waiter := start(func() error { return leases.Run(background, "job", 5*time.Second, idle, forever) })
 		s.awaitWaiters(1)
 		failovers.Add(1)
