@@ -139,3 +139,26 @@ func TestWaitQueuesAgainAfterItsServerHasVanished(t *testing.T) {
 		s.is(<-waiter, nil)
 	}, "pgx/v5")
 }
+
+// The server sends the token before it commits.
+func TestWaitThatEndsWithAFailedCommitStartsNoJob(t *testing.T) {
+	test(t, func(s *stage) {
+		s.useHostedScript()
+		s.exec(`CREATE FUNCTION fail_after_the_wait() RETURNS trigger LANGUAGE plpgsql AS $$
+			BEGIN
+				IF EXISTS (SELECT FROM public.leases WHERE owner <> 'other') THEN
+					PERFORM pg_sleep_until(statement_timestamp() + '5 s');
+					RAISE serialization_failure;
+				END IF;
+				RETURN NULL;
+			END $$;
+			CREATE CONSTRAINT TRIGGER fail AFTER INSERT OR UPDATE ON lease_internal.gate INITIALLY DEFERRED
+			FOR EACH ROW EXECUTE FUNCTION fail_after_the_wait();
+			SELECT lease_try('job', 'other', '10 min')`)
+		s.leases = s.open("", lease.Waits(1))
+		waiter := start(func() error { return s.run("job", lease.Wait(5*time.Second)) })
+		s.await("SELECT count(pid) = 1 FROM lease_waiters")
+		s.exec("SELECT lease_release('job', 'other')")
+		s.is(<-waiter, lease.ErrNotAcquired)
+	})
+}
