@@ -47,6 +47,13 @@ func (l *Lease) check() error {
 	return l.signalLoss("it could not be renewed in time", nil)
 }
 
+// isLost reports whether the lease was lost, and its release has not begun.
+func (l *Lease) isLost() bool {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.check() != nil && l.state != stateReleasing
+}
+
 // signalLoss is lose for a caller that holds the mutex.
 func (l *Lease) signalLoss(reason string, cause error) error {
 	if l.loss == nil {

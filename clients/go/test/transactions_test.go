@@ -232,3 +232,28 @@ func TestFinishThatAReleaseCancelsSaysThatTheJobMayRunAgain(t *testing.T) {
 		s.contains(held.end(tx.Commit()), "the job may run again")
 	})
 }
+
+func TestLeaseIsRenewedUntilItsFencedTransactionEndsOrShutdown(t *testing.T) {
+	test(t, func(s *stage) {
+		const ttl = 3 * time.Second
+		committed, abandoned, pgxTx := s.begin(), s.begin(), must(s.pgxpool("").Begin(background))
+		defer pgxTx.Rollback(background)
+
+		acquired := must(s.leases.Acquire(background, "a", ttl, lease.Also("b"), lease.Keep(time.Hour)))
+		s.is(acquired.Fence(background, committed), nil)
+		s.is(acquired.Release(), nil)
+		hidden := s.hold("hidden", ttl, lease.Once("key"))
+		s.is(lease.FinishPgx(background, hidden.Lease, &tracedTx{Tx: pgxTx}), nil)
+		s.is(hidden.end(nil), nil)
+		last := s.hold("last", ttl)
+		s.is(last.Fence(background, abandoned), nil)
+		s.is(last.end(nil), nil)
+
+		s.await("SELECT count(*) = 4 FROM leases WHERE renewed_at > acquired_at + '4 s'")
+		s.is(committed.Commit(), nil)
+		s.is(pgxTx.Commit(background), nil)
+		s.await("SELECT array_agg(state ORDER BY name) = '{cooling,cooling,free,held}' FROM leases")
+		s.equal(s.runs()+s.log(), "succeeded")
+		s.is(s.leases.Shutdown(background), nil)
+	})
+}
