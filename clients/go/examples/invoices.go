@@ -30,9 +30,9 @@ func SendInvoices(ctx context.Context, leases *lease.Leases, db *sql.DB) error {
 	})
 }
 
-// SendInvoicesDaily commits once a day, with the application's pgxpool.
+// SendInvoicesDaily commits once a day until ctx ends, with the application's pgxpool.
 func SendInvoicesDaily(ctx context.Context, leases *lease.Leases, pool *pgxpool.Pool) error {
-	return leases.Run(ctx, "invoices", 30*time.Second, func(ctx context.Context, l *lease.Lease) error {
+	return leases.Schedule(ctx, "invoices", 30*time.Second, func(ctx context.Context, l *lease.Lease) error {
 		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 			if err := lease.FencePgx(ctx, l, tx); err != nil {
 				return err
@@ -42,5 +42,5 @@ func SendInvoicesDaily(ctx context.Context, leases *lease.Leases, pool *pgxpool.
 			}
 			return lease.FinishPgx(ctx, l, tx)
 		})
-	}, lease.OncePer(24*time.Hour), lease.Zone("Europe/Berlin"), lease.Attempts(3), lease.Wait(time.Hour))
+	}, lease.OncePer(24*time.Hour), lease.Zone("Europe/Berlin"), lease.Attempts(3))
 }

@@ -79,10 +79,10 @@ func (a *acquisition) recoveryRefusal() error {
 	return err
 }
 
-// isScheduledJob reports whether a period delays the call. Any other call has its own limit, or may be serving a request.
-func (a *acquisition) isScheduledJob() bool { return a.options.run.every != nil && a.options.wait == 0 }
+// isPeriodicJob reports whether a period delays the call. Any other call has its own limit, or may be serving a request.
+func (a *acquisition) isPeriodicJob() bool { return a.options.run.every != nil && a.options.wait == 0 }
 
-// acquireAfterRecovery repeats the attempt of a scheduled job until it is granted or skipped. The run's record lets only
+// acquireAfterRecovery repeats the attempt of a periodic job until it is granted or skipped. The run's record lets only
 // one machine run the job, however late the others wake.
 func (a *acquisition) acquireAfterRecovery() error {
 	names := quoteNames(a.Names)

@@ -48,9 +48,11 @@ func TestDailyJobOverPgxpoolCommitsWithItsRun(t *testing.T) {
 		s.makeInvoices()
 		pool := s.pgxpool("pool_max_conns=1")
 		s.use(examples.OpenLeases(pool))
-		s.is(examples.SendInvoicesDaily(background, s.leases, pool), nil)
+		result := start(func() error { return examples.SendInvoicesDaily(background, s.leases, pool) })
+		s.until(func() bool { return s.runs() == "succeeded" })
 		s.equal(s.query("SELECT count(*) FROM invoice WHERE is_sent"), "3")
-		s.equal(s.query("SELECT state FROM lease_runs"), "succeeded")
+		s.is(s.leases.Shutdown(background), nil)
+		s.is(<-result, nil)
 	}, "pgx/v5")
 }
 

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"lease"
@@ -36,14 +38,16 @@ func many() {
 	} else {
 		leases = must(lease.OpenWith(driver, "", settings...))
 	}
+	exitOnSIGTERM()
 	tell("ready")
+	calls := map[string]func(context.Context, string, []string, []string, <-chan string){"run": runJob, "schedule": scheduleJob}
 	jobs, cancels := make(map[string]chan string), make(map[string]func())
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		switch words := strings.Fields(input.Text()); words[0] {
-		case "run":
+		case "run", "schedule":
 			ctx, cancel := context.WithCancel(context.Background())
-			jobs[words[1]], cancels[words[1]] = make(chan string, 16), cancel
-			go runJob(ctx, words[1], strings.Split(words[2], ","), words[3:], jobs[words[1]])
+			jobs[words[1]], cancels[words[1]] = make(chan string, 1000), cancel
+			go calls[words[0]](ctx, words[1], strings.Split(words[2], ","), words[3:], jobs[words[1]])
 		case "acquire":
 			go acquire(words[1], words[2], seconds(strings.TrimPrefix(words[3], "wait=")))
 		case "borrow":
@@ -100,8 +104,21 @@ func shutDown() {
 	tell("closed")
 }
 
-func runJob(ctx context.Context, id string, names, settings []string, orders <-chan string) {
-	durations := map[string]func(time.Duration) lease.Option{"wait": lease.Wait, "keep": lease.Keep, "once_per": lease.OncePer, "start": lease.Start}
+func exitOnSIGTERM() {
+	terminated := make(chan os.Signal, 1)
+	signal.Notify(terminated, syscall.SIGTERM)
+	go func() {
+		<-terminated
+		shutDown()
+		os.Exit(0)
+	}()
+}
+
+// parseOptions returns the TTL and the options of a command.
+func parseOptions(names, settings []string) (time.Duration, []lease.Option) {
+	durations := map[string]func(time.Duration) lease.Option{
+		"wait": lease.Wait, "keep": lease.Keep, "once_per": lease.OncePer, "start": lease.Start, "retry_after": lease.RetryAfter, "within": lease.Within,
+	}
 	ttl, options := ttl, []lease.Option{lease.Also(names[1:]...)}
 	for _, setting := range settings {
 		switch name, value, _ := strings.Cut(setting, "="); name {
@@ -117,25 +134,56 @@ func runJob(ctx context.Context, id string, names, settings []string, orders <-c
 			options = append(options, durations[name](seconds(value)))
 		}
 	}
+	return ttl, options
+}
+
+func runJob(ctx context.Context, id string, names, settings []string, orders <-chan string) {
+	ttl, options := parseOptions(names, settings)
 	tell("end " + id + " " + outcome(leases.Run(ctx, names[0], ttl, func(ctx context.Context, l *lease.Lease) error {
-		stop := context.AfterFunc(ctx, func() { tell("told " + id) })
-		defer stop()
-		held := "held " + id + " " + tokens(l)
-		if l.RunAttempt > 0 {
-			held += fmt.Sprint(" ", l.RunKey, " ", l.RunAttempt)
-		}
-		tell(held)
-		for order := <-orders; order != "return"; order = <-orders {
-			if order == "release" {
-				stop() // a release ends the context, too
+		return serve(ctx, id, l, orders, nil)
+	}, options...)))
+}
+
+func scheduleJob(ctx context.Context, id string, names, settings []string, orders <-chan string) {
+	ttl, options := parseOptions(names, settings)
+	err := leases.Schedule(ctx, names[0], ttl, func(ctx context.Context, l *lease.Lease) error {
+		return serve(ctx, id, l, orders, ctx.Done())
+	}, options...)
+	if errors.Is(err, context.Canceled) {
+		err = nil
+	}
+	tell("end " + id + " " + outcome(err))
+}
+
+// serve is a job that obeys its orders. It fails when interrupted is closed.
+func serve(ctx context.Context, id string, l *lease.Lease, orders <-chan string, interrupted <-chan struct{}) error {
+	tellLoss := sync.OnceFunc(func() { tell("told " + id) })
+	stop := context.AfterFunc(ctx, tellLoss)
+	defer stop()
+	held := "held " + id + " " + tokens(l)
+	if l.RunAttempt > 0 {
+		held += fmt.Sprint(" ", l.RunKey, " ", l.RunAttempt)
+	}
+	tell(held)
+	for {
+		select {
+		case <-interrupted:
+			tellLoss()
+			return ctx.Err()
+		case order := <-orders:
+			switch order {
+			case "return":
+				return nil
+			case "release": // A release ends the context, too.
+				stop()
+				interrupted = nil
 			}
 			if err := obey(ctx, id, l, order); err != nil {
 				return err
 			}
 			tell("did " + id)
 		}
-		return nil
-	}, options...)))
+	}
 }
 
 // The application's own connections need these settings behind a pooler, as the manual says.
