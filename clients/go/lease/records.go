@@ -57,7 +57,8 @@ func (l *Lease) record(failure any, timeout time.Duration) error {
 // write retries for as long as a lock blocks the record, until the deadline.
 func (r *record) write(deadline func() instant) error {
 	err := r.attempt(deadline())
-	if r.isFinished.Load() && hasState(err, "55P03") { // The transaction of Finish is still open, and decides the outcome.
+	// An open transaction of Finish decides the outcome. One that has ended in the driver can keep its lock for a moment.
+	if r.isFinished.Load() && hasState(err, "55P03") && !r.hasFinishEnded() {
 		return nil
 	}
 	for hasState(err, "55P03") && now() < deadline() {

@@ -60,6 +60,12 @@ func (l *Lease) hasOpenFence() bool {
 	return tx != nil && tx.isOpen()
 }
 
+// hasFinishEnded reports whether the transaction of Finish is known to have ended.
+func (l *Lease) hasFinishEnded() bool {
+	tx := l.finishTx.Load()
+	return tx != nil && !tx.isOpen()
+}
+
 // contextOfTx returns the context whose end rolls back a *sql.Tx, or nil if it cannot be found. It reads a private
 // field, which never changes, because database/sql has no method for it.
 func contextOfTx(tx any) context.Context {
