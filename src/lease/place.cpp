@@ -150,17 +150,21 @@ std::optional<std::int64_t> leave_settled_place(const LOCKTAG &gate, std::string
     return offer;
 }
 
-void note_arrival(const LOCKTAG &gate, std::string_view owner) {
+std::int64_t note_arrival(const LOCKTAG &gate, std::string_view owner, std::int64_t settled_offer) {
     PlaceTable *table = PlaceTable::find();
     if (table == nullptr)
-        return;
+        return settled_offer;
     Usec since = read_clock();
-    if (change_place(gate, owner, GetUserId(), [&since](PlaceTable &locked, const Place &place) {
+    std::int64_t offer = settled_offer;
+    if (change_place(gate, owner, GetUserId(), [&](PlaceTable &locked, const Place &place) {
             since = place.since;
-            locked.remove(place, read_clock());
+            offer = place.offer;
+            if (offer == settled_offer)
+                locked.remove(place, read_clock());
         }))
         wake_head_now(gate); // it may be yielding to that place, and we are about to wait for it
     pg_atomic_write_u64(&table->arrival_of(MyProc), since);
+    return offer;
 }
 
 std::optional<Place> leading_place(const LOCKTAG &gate) {

@@ -32,8 +32,9 @@ std::optional<std::int64_t> leave_settled_place(const LOCKTAG &gate, std::string
                                                 std::int64_t settled_offer);
 
 // Call this before waiting for the queue lock. If the owner has a place, the backend takes over its
-// time of arrival.
-void note_arrival(const LOCKTAG &gate, std::string_view owner);
+// time of arrival, and removes it. A place whose offer is not `settled_offer` stays, so that its
+// hand-over can still be accepted. Returns that offer, or else `settled_offer`.
+std::int64_t note_arrival(const LOCKTAG &gate, std::string_view owner, std::int64_t settled_offer);
 
 // Returns a copy of the first live place, unless a backend is ahead of it.
 std::optional<Place> leading_place(const LOCKTAG &gate);

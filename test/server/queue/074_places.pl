@@ -191,6 +191,25 @@ my %cases = (
 		is($app->must(hand_over('b')), 't', 'it succeeds, even if the place has lapsed');
 		is(join(' ', map { $app->must($shared) } 1, 2), 'holds 2', 'only one process with that owner accepts');
 	},
+	'a waiter that starts to block accepts an uncommitted hand-over to its place' => sub {
+		for my $end (qw(COMMIT ROLLBACK))
+		{
+			$app->must("SELECT lease_poll('$name', 'a', '1 h', -1)");
+			my $behind = $end eq 'COMMIT' ? block('b') : undef;
+			my $holder = session();
+			my $token = (split /\n/, $holder->must('BEGIN; ' . hand_over('a') . "; SELECT lease_token('$name', 'a')"))[1];
+			my $waiter = session()->send("CALL lease_acquire('$name', 'a', '1 h', NULL, -1)");
+			eventually($app, "SELECT wait_event IN ('advisory', 'PgSleep') FROM pg_stat_activity WHERE pid = $waiter->{pid}") or BAIL_OUT('it does not wait');
+			$holder->must($end);
+			release('holder');
+			is($waiter->got <=> $token, $end eq 'COMMIT' ? 0 : 1, "after $end, it gets " . ($end eq 'COMMIT' ? 'that tenure' : 'a later one'));
+			is($app->must("SELECT remaining > '59 min' FROM leases WHERE name = '$name'"), 't', 'for its own TTL');
+			release('a');
+			$behind->got if $behind;
+			release('b');
+			hold();
+		}
+	},
 	'a hand-over is not left to a waiter that gives up' => sub {
 		for my $token ('NULL', -1)
 		{
