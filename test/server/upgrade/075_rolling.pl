@@ -44,7 +44,7 @@ sub leasectl
 }
 my %clients = ("leasectl $previous" => leasectl("$released/build/leasectl/leasectl"), 'current leasectl' => leasectl('leasectl'));
 
-my $python = '/usr/bin/python3';    # Debian's has the driver, and is new enough for the library of 1.10.
+my $python = "$FindBin::Bin/../../../build/clients/python/bin/python";    # built by test/clients/python
 my $python_job = <<'END';
 import subprocess, sys, pg_lease
 def job(lease):
