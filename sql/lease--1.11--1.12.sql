@@ -1,6 +1,83 @@
 -- Updates lease from 1.11 to 1.12.
 \echo Use "ALTER EXTENSION lease UPDATE TO '1.12'" to load this file. \quit
 
+DO LANGUAGE plpgsql $$ BEGIN
+CREATE FUNCTION lease_skip_recovery()
+RETURNS boolean
+AS 'MODULE_PATHNAME', 'lease_skip_recovery'
+LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
+EXCEPTION WHEN undefined_function THEN
+    RAISE undefined_function USING MESSAGE := 'this session has loaded an older library of extension "lease"',
+        HINT := 'Run the command in a new session. If the server preloads the library, restart the server first.';
+END $$;
+COMMENT ON FUNCTION lease_skip_recovery() IS
+'Ends the current period of lease.failover_grace in all databases. Returns false if there is none. Safe only after a switchover that has lost no commit.';
+REVOKE ALL ON FUNCTION lease_skip_recovery() FROM PUBLIC;
+
+-- The warning about a lost run tells a release from an interruption.
+CREATE OR REPLACE FUNCTION dist_lock_check_run(
+    name text, every interval, zone text, start interval, attempts integer, INOUT key text,
+    OUT due boolean, OUT succeeded boolean, OUT period_start timestamptz, OUT period_end timestamptz,
+    OUT warning text, OUT overlap text, OUT attempt integer, OUT unfinished bigint)
+LANGUAGE plpgsql COST 10000 SET search_path = pg_catalog, pg_temp AS $$
+#variable_conflict use_variable
+DECLARE
+    current_key pg_catalog.text;
+    run pg_catalog.record;
+BEGIN
+    PERFORM set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+       FROM pg_extension WHERE extname = 'lease';
+    IF every IS NOT NULL THEN
+        current_key := lease_period(every, zone, start, clock_timestamp()); -- also checks the schedule
+        key := COALESCE(key, current_key);
+    END IF;
+    IF name IS NULL OR key IS NULL OR attempts IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'name, key and attempts must not be null';
+    ELSIF octet_length(name) NOT BETWEEN 1 AND 255 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'name must have 1 to 255 bytes';
+    ELSIF octet_length(key) NOT BETWEEN 1 AND 255 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'key must have 1 to 255 bytes';
+    ELSIF attempts < 1 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'attempts must be at least 1';
+    END IF;
+
+    SELECT r.attempt, r.token, r.succeeded, r.role, r.period, r.state INTO run FROM lease_runs AS r
+     WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" ORDER BY r.succeeded IS TRUE DESC, r.attempt DESC LIMIT 1;
+    -- As intervals, a month equals 30 days.
+    IF run.period <> every OR date_trunc('month', run.period) <> date_trunc('month', every) THEN
+        RAISE invalid_parameter_value USING
+            MESSAGE = pg_catalog.format('key "%s" of lease "%s" was recorded with a period of %s, not %s',
+                                        key, name, run.period, justify_hours(every)),
+            DETAIL = 'Periods of different lengths have the same key if they begin at the same time.',
+            HINT = 'Give each schedule its own lease name. If the schedule has changed, wait for the next period, '
+                   'or delete the runs of this key with lease_run_forget().';
+    END IF;
+
+    succeeded := run.succeeded IS TRUE;
+    attempt := COALESCE(run.attempt, 0);
+    due := NOT succeeded AND (attempt < attempts OR run.state = 'running');
+    unfinished := CASE WHEN due AND run.succeeded IS NULL THEN run.token END;
+
+    IF due AND every IS NOT NULL THEN
+        SELECT * INTO period_start, period_end FROM dist_lock_period_of(key, every, zone, start);
+        overlap := dist_lock_overlap(name, key, every, period_start, period_end);
+        warning := dist_lock_overdue(name, every);
+    ELSIF NOT due AND run.role <> current_user AND NOT dist_lock_is_related(run.role) THEN
+        warning := pg_catalog.format('key "%s" of lease "%s" is skipped, because the unrelated role "%s" %s',
+            key, name, run.role, CASE WHEN succeeded THEN 'recorded its success' ELSE 'used its last attempt' END);
+    ELSIF NOT due AND run.state = 'lost' THEN -- no process was left to report that
+        -- A holder that only releases has probably done the job, which more attempts would repeat.
+        PERFORM FROM leases AS l
+          WHERE l.name = name COLLATE "C" AND l.token = run.token AND l.state <> 'held' AND l.last_end = 'released';
+        warning := pg_catalog.format('key "%s" of lease "%s" is skipped, because %s', key, name,
+            CASE WHEN FOUND THEN 'lease_run_finish() was not called before the lease was released'
+                 ELSE 'its last attempt was interrupted; to retry such a job, raise "attempts"' END);
+    END IF;
+    IF warning IS NOT NULL THEN
+        RAISE WARNING USING MESSAGE = warning;
+    END IF;
+END $$;
+
 CREATE FUNCTION dist_lock_schedule(
     name text, every interval, zone text, start interval, attempts integer, retry_after interval, within interval,
     owner text, INOUT open_key text, OUT key text, OUT due boolean, OUT seconds double precision, OUT warning text)
@@ -122,6 +199,7 @@ COMMENT ON FUNCTION dist_lock_schedule(text, interval, text, interval, integer, 
 SET LOCAL search_path = pg_catalog, pg_temp;
 
 -- An update opens nothing that an administrator has closed. So each new routine gets the rights of an old one, its model.
+-- lease_skip_recovery() affects other databases too, so it only loses what its model lacks, and gains nothing.
 DO LANGUAGE plpgsql $$
 DECLARE
     heir record;
@@ -133,8 +211,9 @@ BEGIN
               FROM pg_extension AS e JOIN pg_depend AS d ON (d.refclassid, d.refobjid, d.deptype) = (e.tableoid, e.oid, 'e')
                    JOIN pg_proc AS p ON (p.tableoid, p.oid) = (d.classid, d.objid)
              WHERE e.extname = 'lease')
-        SELECT n.*, m.oid AS model, m.acl AS model_acl
-          FROM (VALUES ('dist_lock_schedule', 'lease_run_check')) AS v (name, model)
+        SELECT n.*, m.oid AS model, m.acl AS model_acl, v.gains
+          FROM (VALUES ('dist_lock_schedule',  'lease_run_check', true),
+                       ('lease_skip_recovery', 'lease_break',     false)) AS v (name, model, gains)
                JOIN member AS n ON n.proname = v.name JOIN member AS m ON m.proname = v.model
     LOOP
         FOR command IN
@@ -145,7 +224,8 @@ BEGIN
             SELECT format('GRANT EXECUTE ON ROUTINE %s TO %s %s', heir.oid, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
                           CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END)
               FROM aclexplode(heir.model_acl)
-             WHERE grantee <> heir.proowner AND (is_grantable OR grantee NOT IN (SELECT grantee FROM aclexplode(heir.acl)))
+             WHERE heir.gains AND grantee <> heir.proowner
+               AND (is_grantable OR grantee NOT IN (SELECT grantee FROM aclexplode(heir.acl)))
         LOOP
             EXECUTE command;
         END LOOP;

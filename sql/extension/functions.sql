@@ -197,6 +197,13 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
 COMMENT ON FUNCTION lease_break(text) IS
 'Forcibly releases the lease "name", whoever holds it, or makes it available if it is cooling (released with "keep"). Waits for open transactions that have called lease_fence() on it. Returns false if the lease is neither held nor cooling.';
 
+CREATE FUNCTION lease_skip_recovery()
+RETURNS boolean
+AS 'MODULE_PATHNAME', 'lease_skip_recovery'
+LANGUAGE C VOLATILE PARALLEL UNSAFE COST 10000;
+COMMENT ON FUNCTION lease_skip_recovery() IS
+'Ends the current period of lease.failover_grace in all databases. Returns false if there is none. Safe only after a switchover that has lost no commit.';
+
 CREATE FUNCTION lease_purge(idle interval)
 RETURNS bigint
 AS 'MODULE_PATHNAME', 'lease_purge'

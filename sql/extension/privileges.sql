@@ -4,7 +4,8 @@
 SELECT pg_catalog.pg_extension_config_dump('dist_lock_run'::pg_catalog.regclass, '');
 
 -- All roles may call the other functions, unless default privileges say otherwise.
-REVOKE ALL ON ROUTINE lease_break(text), lease_purge(interval), lease_purge_batches(interval, bigint) FROM PUBLIC;
+REVOKE ALL ON ROUTINE lease_break(text), lease_skip_recovery(), lease_purge(interval), lease_purge_batches(interval, bigint)
+  FROM PUBLIC;
 
 REVOKE ALL ON dist_lock, dist_lock_note, dist_lock_run, dist_lock_token, dist_lock_grace, dist_lock_recovery FROM PUBLIC;
 -- The owner of the database can dump it. For a restore, it also needs INSERT on dist_lock.

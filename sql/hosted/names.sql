@@ -38,6 +38,7 @@ LANGUAGE sql IMMUTABLE AS $$
            ('lease_renew_each', 'EXECUTE', 'lease_renew', '{text[], text[], interval[], bigint[]}'),
            ('lease_reopen', 'EXECUTE', NULL, '{text}'),
            ('lease_set_note', 'EXECUTE', NULL, '{text, text, text, bigint}'),
+           ('lease_skip_recovery', NULL, NULL, '{}'),
            ('lease_token', 'EXECUTE', NULL, '{text, text}'),
            ('lease_try', 'EXECUTE', NULL, '{text, text, interval}'),
            ('lease_try_all', 'EXECUTE', NULL, '{text[], text, interval}'),

@@ -6,6 +6,7 @@
 --   recovery_grace   named after the timeline. Any unknown timeline starts a period, and so does a restored dump.
 --   failover_grace   named after the timeline and the database, so that a copy of an idle template does not mistake the
 --                    template's last timeline for its own past. Only a promotion starts a period.
+-- If a name has several rows, the earliest end counts.
 
 -- Returns the timeline ID in eight hexadecimal digits, followed by the system identifier.
 CREATE OR REPLACE FUNCTION lease_internal.current_timeline() RETURNS text
@@ -100,14 +101,30 @@ BEGIN
                                       WHERE age(next_xid) < (SELECT min(age(xmin)) FROM timeline)));
 END $$;
 
+-- Raises 40001 if configure() has changed the end of this period since the transaction's snapshot. Keeps no lock.
+CREATE OR REPLACE FUNCTION lease_internal.require_current_period(here text) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF has_fixed_snapshot() AND current_setting('transaction_read_only') = 'off' THEN
+        PERFORM FROM timeline WHERE name = here FOR SHARE SKIP LOCKED;
+        RAISE SQLSTATE 'LUNDO';
+    END IF;
+EXCEPTION WHEN SQLSTATE 'LUNDO' THEN
+END $$;
+
 -- Returns the end of one setting's period on this timeline, even if that has passed, and records it.
 CREATE OR REPLACE FUNCTION lease_internal.period_end(here text, grace interval, follows_restore boolean)
 RETURNS timestamptz LANGUAGE plpgsql STRICT AS $$
 DECLARE
     ends_at pg_catalog.timestamptz;
+    may_be_stale boolean;
 BEGIN
-    SELECT grants_from INTO ends_at FROM timeline WHERE name = here AND noted_in = tableoid ORDER BY grants_from LIMIT 1;
+    SELECT grants_from, xmax <> '0' INTO ends_at, may_be_stale FROM timeline
+     WHERE name = here AND noted_in = tableoid ORDER BY grants_from LIMIT 1;
     IF FOUND THEN
+        IF may_be_stale THEN
+            PERFORM require_current_period(here);
+        END IF;
         RETURN ends_at;
     ELSIF follows_restore OR has_changed_timeline(here) THEN
         ends_at := recovery_start(here) + grace;
@@ -141,24 +158,46 @@ BEGIN
     RETURN CASE WHEN ends_at > clock_timestamp() THEN ends_at END;
 END $$;
 
--- Returns a time from which this session will find no period in force. It is IMMUTABLE so that each cached plan asks only
--- once, which makes the check nearly free. That is safe, because only a standby changes its timeline without a restart.
+-- Returns true if this session can never be in a period again, because only a standby changes its timeline without a
+-- restart. Call it after recovery_end() has returned NULL.
+CREATE OR REPLACE FUNCTION lease_internal.is_end_final() RETURNS boolean
+LANGUAGE sql AS $$
+    -- A rollback may still remove the database's first row, without which the next failover would go unnoticed.
+    SELECT NOT pg_is_in_recovery() AND current_setting('lease_internal.is_first_call', true) IS DISTINCT FROM 'on'
+$$;
+
+-- Returns -infinity if this session will find no period in force, and otherwise infinity. It is IMMUTABLE so that each
+-- cached plan asks only once, which makes the check free. A plan must not cache the end of a period, which configure() can
+-- postpone, because an open transaction need not notice an invalidation.
 CREATE OR REPLACE FUNCTION lease_internal.no_period_from() RETURNS timestamptz
 LANGUAGE plpgsql IMMUTABLE AS $$
-DECLARE
-    ends_at pg_catalog.timestamptz := CASE WHEN pg_is_in_recovery() THEN 'infinity' ELSE recovery_end() END;
 BEGIN
-    -- A rollback may still remove the database's first row, without which the next failover would go unnoticed.
-    IF current_setting('lease_internal.is_first_call', true) = 'on' THEN
-        RETURN timestamptz 'infinity';
+    -- The first test keeps a promotion from slipping in between the other two.
+    IF NOT pg_is_in_recovery() AND recovery_end() IS NULL AND is_end_final() THEN
+        RETURN timestamptz '-infinity';
     END IF;
-    RETURN COALESCE(ends_at, '-infinity');
+    RETURN timestamptz 'infinity';
+END $$;
+
+-- The slow path of may_grant(). After the period, it discards the session's plans, so that new ones no longer call it.
+CREATE OR REPLACE FUNCTION lease_internal.has_period_ended() RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF recovery_end() IS NOT NULL THEN
+        RETURN false;
+    ELSIF is_end_final() THEN
+        BEGIN
+            DISCARD PLANS;
+        EXCEPTION WHEN insufficient_privilege THEN -- in a security-restricted operation, such as REFRESH MATERIALIZED VIEW
+        END;
+    END IF;
+    RETURN true;
 END $$;
 
 -- Returns false in a recovery period.
 CREATE OR REPLACE FUNCTION lease_internal.may_grant() RETURNS boolean
 LANGUAGE sql AS $$
-    SELECT lease_internal.no_period_from() <= clock_timestamp() OR lease_internal.recovery_end() IS NULL
+    SELECT lease_internal.no_period_from() = '-infinity' OR lease_internal.has_period_ended()
 $$;
 
 -- Tells the client why its attempt was refused. The server does not log a NOTICE by default.
@@ -179,4 +218,23 @@ CREATE OR REPLACE FUNCTION lease_recovery_end() RETURNS timestamptz
 LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp AS $$
 BEGIN
     RETURN CASE WHEN NOT may_grant() THEN recovery_end() END;
+END $$;
+
+-- Adds a row instead of changing the period's rows, so that it waits for no transaction, and also overrides the rows that
+-- others have yet to commit.
+CREATE OR REPLACE FUNCTION lease_skip_recovery() RETURNS boolean
+LANGUAGE plpgsql COST 10000 SECURITY DEFINER SET search_path = lease_internal, pg_temp SET client_min_messages = error AS $$
+DECLARE
+    ends_at pg_catalog.timestamptz;
+BEGIN
+    PERFORM require_intact_rights(), require_read_write('lease_skip_recovery');
+    PERFORM recovery_end(); -- records the periods of both settings, in their order
+    ends_at := period_end(timeline_of_database(), failover_grace(), follows_restore => false);
+    IF (ends_at > clock_timestamp()) IS NOT TRUE THEN
+        RETURN false;
+    END IF;
+    INSERT INTO timeline VALUES (timeline_of_database(), '-infinity');
+    RAISE LOG 'recovery period of leases was skipped by role "%"', caller() USING
+        DETAIL = format('It would have ended at %s.', ends_at);
+    RETURN true;
 END $$;

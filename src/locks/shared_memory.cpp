@@ -43,6 +43,16 @@ const volatile dsm_handle *shared_memory_handle(const char *name) {
     return handle;
 }
 
+void *attach_shared_struct(const char *name, Size size, void (*initialize)(void *)) {
+    LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
+    bool found = false;
+    void *memory = ShmemInitStruct(name, size, &found);
+    if (!found)
+        initialize(memory);
+    LWLockRelease(AddinShmemInitLock);
+    return memory;
+}
+
 bool try_shared_memory(void (*work)(), const char *problem, const char *detail) {
     static bool has_logged = false;
     const auto log_and_ignore = [problem, detail](const ErrorData &error) {

@@ -16,7 +16,11 @@ void *attach_shared_memory(const char *name, Size size, void (*initialize)(void 
 // the segment. Errors: out of shared memory.
 const volatile dsm_handle *shared_memory_handle(const char *name);
 
-// Runs `work`, which calls one of the functions above, and returns false if it fails. Waiting works
+// Like attach_shared_memory(), for a struct of a few bytes, which fits into the slack of the main
+// segment. A backend may call this again. Errors: out of shared memory.
+void *attach_shared_struct(const char *name, Size size, void (*initialize)(void *));
+
+// Runs `work`, which calls one of the functions above, and returns false if it fails. Leases work
 // without shared memory, so this swallows any error except a query cancel, and logs only the
 // session's first one, as `problem` with this `detail`.
 bool try_shared_memory(void (*work)(), const char *problem, const char *detail);

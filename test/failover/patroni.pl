@@ -133,6 +133,13 @@ ask('CREATE EXTENSION lease');
 my $has_replicated = sub { ask('SELECT count(*) FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_flush_lsn()') eq @machines - 1 };
 Lease::Ctl::wait_for($has_replicated, 120) or die 'the standbys do not get the extension';
 
+# The steps of the manual. The first timeline has no period, so they are safe here.
+is(ask(q{SELECT lease_try('before', 'holder', '1 h')}), 't', 'the first primary grants a lease');
+$faults{switchovers}->($primary);
+($primary, $timeline) = settle($timeline);
+is(ask('SELECT lease_skip_recovery()'), 't', 'a switchover has a period to skip');
+is(ask(q{SELECT lease_try('before', 'rival', '1 s'), lease_try('after', 'rival', '1 s')}), 'f|t', 'the new primary then grants only free leases');
+
 # A job ignores TERM. So it works until leasectl kills it, shortly before the lease expires.
 my $job = q{
 	use Time::HiRes qw(clock_gettime CLOCK_MONOTONIC sleep);

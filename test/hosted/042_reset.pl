@@ -72,6 +72,7 @@ restore('SELECT', '--no-acl', $dump);
 $owner->must('DROP TABLE dist_lock CASCADE');
 like(script(), $warning, 'the script resets the privileges if dist_lock was dropped too');
 is($app->query(q{SELECT lease_break('job')}), '42501', 'so no other role may break leases');
+is($app->query('SELECT lease_skip_recovery()'), '42501', 'or skip a recovery period');
 
 my $plain = slurp_file("$Lease::Hosted::top/sql/lease-hosted-plain.sql");
 

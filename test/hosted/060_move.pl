@@ -26,13 +26,14 @@ SELECT lease_set_note('held', 'a', 'it''s a note'), lease_try('cooling', 'a', '1
 INSERT INTO dist_lock (name, token) VALUES ('purged', 4000000000000000000);
 SELECT lease_purge('0');
 REVOKE EXECUTE ON FUNCTION lease_try FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION lease_break TO guest;
+GRANT EXECUTE ON FUNCTION lease_break, lease_skip_recovery TO guest;
 CREATE TABLE work (n int) PARTITION BY LIST (n);
 CREATE TABLE "first part" PARTITION OF work DEFAULT;
 CREATE TRIGGER fenced BEFORE INSERT ON work FOR EACH ROW EXECUTE FUNCTION lease_fenced('held');
 ALTER TABLE "first part" ENABLE ALWAYS TRIGGER fenced;
 SQL
 my $state = q{SELECT d::text, note, has_function_privilege('guest', 'lease_try'::regproc, 'EXECUTE'), has_function_privilege('guest', 'lease_break'::regproc, 'EXECUTE'),
+	has_function_privilege('guest', 'lease_skip_recovery'::regproc, 'EXECUTE'), has_function_privilege('public', 'lease_skip_recovery'::regproc, 'EXECUTE'),
 	ARRAY(SELECT tgenabled FROM pg_trigger ORDER BY 1) FROM dist_lock d JOIN leases USING (name) WHERE name <> 'job' ORDER BY name};
 my $before = $owner->must($state);
 my $last = 4000000000000000000;

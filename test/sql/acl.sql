@@ -51,6 +51,7 @@ INSERT INTO listed_functions VALUES
     ('dist_lock_prepare_write', 'name text, token bigint', 'public', 'f', 'v', 'u', 10000, false, false, false, '{"search_path=pg_catalog, pg_temp"}'),
     ('dist_lock_require', 'condition boolean, code text, message text', 'public', 'f', 's', 'u', 100, false, false, false, NULL),
     ('lease_set_note',  'name text, owner text, note text, token bigint DEFAULT NULL::bigint', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
+    ('lease_skip_recovery', '', 'owner', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_token',     'name text, owner text', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_try',       'name text, owner text, ttl interval', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
     ('lease_try_all',   'names text[], owner text, ttl interval', 'public', 'f', 'v', 'u', 10000, false, false, false, NULL),
@@ -92,6 +93,7 @@ SET ROLE regress_lease_nobody;
 SELECT lease_try('job', 'a', '1 h'), lease_token('job', 'a') > 0 AS token, lease_fence('job', lease_token('job', 'a')), (SELECT count(*) FROM leases) AS leases, (SELECT count(*) >= 0 FROM lease_waiters) AS waiters;
 \set VERBOSITY sqlstate
 SELECT lease_break('job');
+SELECT lease_skip_recovery();
 SELECT lease_purge('1 h');
 SELECT * FROM dist_lock;
 SELECT * FROM dist_lock_token;

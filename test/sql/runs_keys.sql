@@ -24,9 +24,16 @@ SELECT warning IS NULL AS period_has_no_warning FROM lease_run_check('job', '1 h
 RESET client_min_messages;
 SELECT lease_try_once('killed', 'a', '1 h', 'key') IS NOT NULL AS started;
 SELECT due, warning FROM lease_run_check('killed', NULL, key => 'key');
-SELECT lease_release('killed', 'a');
+SELECT lease_renew('killed', 'a', '1 ms'), pg_sleep(0.01);
 SELECT due, warning FROM lease_run_check('killed', NULL, key => 'key');
 SELECT lease_try_once('killed', 'b', '1 h', 'key');
 SELECT due, warning FROM lease_run_check('killed', NULL, attempts => 2, key => 'key');
+
+-- A holder that only releases has probably done its job, so the warning does not advise more attempts.
+SELECT lease_try_once_per('released', 'a', '1 h', '1 h', key => '2020-01-01T00:00:00') IS NOT NULL AS started;
+SELECT lease_release('released', 'a');
+SELECT lease_try_once_per('released', 'b', '1 h', '1 h', key => '2020-01-01T00:00:00');
+-- The release of a later holder says nothing about the run.
+SELECT lease_try('killed', 'b', '1 h'), lease_release('killed', 'b'), lease_run_due('killed', 'key');
 DROP FUNCTION warning_of;
 DROP EXTENSION lease;

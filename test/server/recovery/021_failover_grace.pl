@@ -73,6 +73,10 @@ sub continues
 
 is($new->safe_psql($_, q{SET lease.failover_grace = 0; SELECT lease_try('lost', 'rival', '30 s')}), 'f', "$_: even a superuser's SET does not end the period") for @forms;
 $new->restart;
+# The extension now counts from the beginning of the promotion, which may be a second earlier than its end.
+my $restarted_end = $new->safe_psql('extension', 'SELECT lease_recovery_end()');
+is($new->safe_psql('extension', "SELECT '$restarted_end' BETWEEN timestamptz '$before' + '30 s' AND '$end{extension}'"), 't', 'a restart starts no new period');
+$end{extension} = $restarted_end;
 continues('a restart');
 $new->stop('immediate');
 $new->start;

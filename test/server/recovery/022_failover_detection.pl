@@ -5,6 +5,7 @@ use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
 use Lease::Clock;
+use Lease::Ctl;
 use Lease::Node;
 use Lease::Session;
 use PostgreSQL::Test::Utils;
@@ -120,6 +121,27 @@ subtest 'an archive recovery that ends without a promotion' => sub {
 	$node->start;
 	$node->poll_query_until('postgres', 'SELECT NOT pg_is_in_recovery()');
 	ok(!grants('extension'), 'it starts a period');
+};
+
+subtest 'a slow promotion' => sub {
+	my ($started, $finish) = map { $node->basedir . "/$_" } qw(started finish);
+	$node->append_conf('postgresql.conf', "recovery_end_command = 'touch $started; until [ -e $finish ]; do sleep 0.05; done'");
+	$node->stop;
+	$node->set_standby_mode;
+	$node->start;
+	$node->safe_psql('postgres', 'SELECT pg_promote(wait => false)');
+	Lease::Ctl::wait_for(sub { -e $started }) or die 'the promotion does not reach its command';
+	utime 0, 0, glob $node->data_dir . '/pg_wal/*.history';
+	my $before = $node->safe_psql('postgres', 'SELECT now()');
+	append_to_file($finish, '');
+	$node->poll_query_until('postgres', 'SELECT NOT pg_is_in_recovery()');
+	is($node->safe_psql('extension', "SELECT lease_recovery_end() > timestamptz '$before' + '30 s'"), 't', 'the period counts from its end');
+	for my $mode (qw(immediate fast))
+	{
+		$node->stop($mode);
+		$node->start;
+		ok(grants('extension'), "a stop in mode $mode starts no new period");
+	}
 };
 
 subtest 'the WAL of the promotion is gone' => sub {

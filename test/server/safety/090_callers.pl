@@ -39,6 +39,7 @@ my %functions = (
 	lease_purge => "$idle AND lease_purge('0') > 0",
 	dist_lock_purge_leases => "$idle AND dist_lock_purge_leases('{idle}', '0') = 1",
 	lease_activity => "$try AND EXISTS (SELECT FROM lease_activity() WHERE name = 'job')",
+	lease_skip_recovery => 'NOT lease_skip_recovery()',
 	lease_recovery_end => 'lease_recovery_end() IS NULL');
 my %procedures = (
 	lease_acquire => q{CALL lease_acquire('busy', 'me', '1 h', '20 ms', n); ASSERT n IS NULL},

@@ -15,7 +15,7 @@ sub sql { return $node->safe_psql(@_) }
 sql('postgres', q{
 	CREATE ROLE regress_lease_job;
 	CREATE ROLE regress_lease_admin;
-	GRANT EXECUTE ON FUNCTION lease_break(text) TO regress_lease_admin;
+	GRANT EXECUTE ON FUNCTION lease_break(text), lease_skip_recovery() TO regress_lease_admin;
 	REVOKE EXECUTE ON FUNCTION lease_try(text, text, interval) FROM PUBLIC;
 	GRANT EXECUTE ON FUNCTION lease_try(text, text, interval) TO regress_lease_job;
 	CREATE TABLE work (v int);
@@ -72,6 +72,8 @@ check('plain', 'plain', 1);
 is(sql('plain', q{SELECT has_function_privilege('regress_lease_admin', 'lease_break(text)', 'EXECUTE'), has_function_privilege('regress_lease_admin', 'lease_try(text, text, interval)', 'EXECUTE'),
 	has_function_privilege('regress_lease_job', 'lease_try(text, text, interval)', 'EXECUTE'), has_function_privilege('regress_lease_job', 'lease_purge(interval)', 'EXECUTE')}),
 	't|f|t|f', 'rights that an administrator gave and took are there');
+is(sql('plain', q{SELECT has_function_privilege(r, 'lease_skip_recovery()', 'EXECUTE') FROM unnest('{regress_lease_admin,public}'::name[]) AS r}),
+	"t\nf", 'only the role with a grant may skip a recovery period');
 is_deeply([ Lease::Node::answer($node, 'INSERT INTO work VALUES (1)', 'plain') ], [ '', 'LEASE' ], 'fenced tables are fenced');
 is(sql('plain', q{SELECT state FROM report WHERE name = 'live'}), 'held', 'views on our views are there');
 

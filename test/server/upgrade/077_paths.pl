@@ -84,6 +84,9 @@ for my $version (sql_versions_from('1.3'))
 	is($admin->query("$run; SELECT lease_run_purge('0')"), "\nt\n0", 'its admitted role uses and purges runs');
 }
 
+install('1.11', 'GRANT EXECUTE ON FUNCTION lease_break TO app, PUBLIC', $update);
+is($admin->query('SET LOCAL ROLE app; SELECT lease_skip_recovery()'), '42501', 'a role that may break leases gains no power over other databases');
+
 # Versions 1.2 and 1.3 let a role store values that the next one refuses. For later versions, these are the largest that they accept.
 my %odd = (
 	'1.2' => q{succeeded = true, finished_at = 'infinity', detail = repeat('x', 2000)},

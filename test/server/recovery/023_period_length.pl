@@ -1,10 +1,11 @@
-# Lowering failover_grace shortens the current period in both forms, also for open sessions and waiters.
+# Changing failover_grace changes the current period in both forms, also for open sessions and waiters. It resumes no
+# period that has ended.
 use strict;
 use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../../harness/lib";
 
-use Lease::Examples;
+use Lease::Clock;
 use Lease::Node;
 use Lease::Queue;
 use Lease::Session;
@@ -12,6 +13,8 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my @forms = qw(extension hosted);
+my $clock = Lease::Clock->new;
+local $ENV{CHAOS_SHARED} = $clock->{file};
 my $node = Lease::Node::with_both_forms('first', streaming => 1, max_connections => 40);
 $node->safe_psql('postgres', 'CREATE ROLE app LOGIN');
 
@@ -31,7 +34,7 @@ sub set_grace
 sub switch_over
 {
 	my ($name) = @_;
-	my $standby = Lease::Node::standby_of($node, $name);
+	my $standby = Lease::Clock::preloaded { Lease::Node::standby_of($node, $name) };
 	$node->stop;
 	$node = $standby;
 	return $node->promote;
@@ -60,6 +63,32 @@ for my $case ([ '5 min', '-5 min' ], [ '1 h', '50 min' ], [ '9 min', '-1 min' ])
 	ok(eventually($open{$_}, "SELECT lease_recovery_end() = timestamptz '$end{$_}' + '$shift'"), "$_: $length counts from the promotion") for @forms;
 }
 
+subtest 'a longer period' => sub {
+	my $try = q{SELECT lease_try('longer', 'me', '1 h')};
+	my %idle = map { $_ => session($_) } @forms;
+	my %in_transaction = map { $_ => session($_) } @forms;
+	is($idle{$_}->must($try) . $in_transaction{$_}->must("BEGIN; $try"), 'ff', "$_: sessions have planned their calls") for @forms;
+	my $old_snapshot = session('hosted');
+	$old_snapshot->must('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT');
+	set_grace('20 min');
+	ok(eventually($_, q{SELECT current_setting('lease.failover_grace') = '20min'}), 'a session reloads') for $idle{extension}, $in_transaction{extension};
+	$clock->advance(600);
+	for my $form (@forms)
+	{
+		is($idle{$form}->must($try), 'f', "$form: an open session is refused after the old end");
+		is($in_transaction{$form}->must("$try; ROLLBACK"), 'f', "$form: so is an open transaction");
+	}
+	is($old_snapshot->query($try), '40001', 'hosted: a snapshot that shows the old end is a serialization failure');
+	is($old_snapshot->must("ROLLBACK; $try"), 'f', 'and its session follows afterwards');
+};
+
+subtest 'a setting of a role or database' => sub {
+	$node->safe_psql('postgres', 'CREATE ROLE hasty LOGIN; ALTER ROLE hasty SET lease.failover_grace = 0');
+	is(session('extension', user => 'hasty')->must('SELECT lease_recovery_end()'), '', 'a shorter one applies to its sessions');
+	isnt(session('extension')->must('SELECT lease_recovery_end()'), '', 'but ends the period for no others');
+	$node->safe_psql('postgres', q{ALTER DATABASE postgres SET lease.failover_grace = '1 h'});
+};
+
 my %waiters;
 for my $form (@forms)
 {
@@ -73,35 +102,14 @@ for my $form (@forms)
 	like($_->got, qr/\d/, "$form: a waiter gets its lease") for @{ $waiters{$form} };
 	is($open{$form}->must(q{SELECT lease_try('open', 'me', '1 h'), lease_recovery_end()}), 't|', "$form: so does an open session");
 }
-$node->safe_psql('hosted', q{CALL lease_internal.configure('failover_grace', '10 min')});
-is(session('hosted')->must(q{SELECT lease_try('new', 'me', '1 h')}), 't', 'the hosted script resumes no period that has ended');
+isnt(session('postgres')->must('SELECT lease_recovery_end()'), '', 'a database with a longer setting keeps its period');
+set_grace('1 h');
+is(session($_)->must(q{SELECT lease_try('new', 'me', '1 h')}), 't', "$_: raising the setting resumes no period that has ended") for @forms;
 
-subtest 'the steps of the manual' => sub {
-	set_grace('8 s');
-	switch_over('third');
-	my $steps = examples('failover/switchover.sql') =~ s/^SELECT pg_sleep_for/CALL lease_acquire('skipped', 'me', '1 h');\n$&/mr;
-	my ($end) = split /\n/, $node->safe_psql('extension', $steps);
-	is($node->safe_psql('extension', "SELECT acquired_at < '$end' FROM leases WHERE name = 'skipped'"), 't', 'they end the period');
-	ok($node->poll_query_until('extension', q{SELECT lease_try('after', 'me', '1 h') AND current_setting('lease.failover_grace') = '8s'}), 'and restore the setting');
-
-	my $altered = q{SELECT array_agg(setting) FROM pg_file_settings WHERE name = 'lease.failover_grace' AND sourcefile ~ 'auto.conf'};
-	is($node->safe_psql('extension', $altered), '', 'without overriding postgresql.conf');
-	$node->safe_psql('extension', q{SELECT lease_recovery_end(); ALTER SYSTEM SET lease.failover_grace = '1s'; SELECT pg_reload_conf()});
-	$node->poll_query_until('extension', q{SELECT current_setting('lease.failover_grace') = '1s'}) or BAIL_OUT('no reload');
-	$node->safe_psql('extension', examples('failover/switchover.sql'));
-	is($node->safe_psql('extension', $altered), '{1s}', 'they also restore a value from ALTER SYSTEM');
-
-	$node->safe_psql('postgres', 'CREATE DATABASE other');
-	$node->safe_psql('other', 'CREATE SCHEMA "My leases"; CREATE EXTENSION lease SCHEMA "My leases"');
-	like($node->safe_psql('other', examples('failover/switchover.sql')), qr/granted again/, 'they find the extension outside the search path');
-	$node->safe_psql('other', q{ALTER DATABASE other SET lease.failover_grace = '1s'});
-	like(($node->psql('other', examples('failover/switchover.sql')))[2], qr/ALTER SYSTEM cannot lower it/, 'they refuse a setting of the database');
-
-	$node->safe_psql('extension', q{SELECT lease_recovery_end(); ALTER SYSTEM SET lease.failover_grace = 0; SELECT pg_reload_conf()});
-	$node->poll_query_until('extension', q{SELECT current_setting('lease.failover_grace') = '0'}) or BAIL_OUT('no reload');
-	like(($node->psql('extension', examples('failover/switchover.sql')))[2], qr/is already 0/, 'they report an earlier interruption');
-	$node->safe_psql('extension', q{SELECT lease_recovery_end(); ALTER SYSTEM RESET lease.failover_grace});
-};
+$open{hosted}->must(q{SELECT lease_try('open', 'me', '1 h'), lease_recovery_end()}) for 1 .. 2;
+is($open{hosted}->must(q{BEGIN; SELECT lease_recovery_end(); SELECT count(*) FROM pg_locks
+	WHERE pid = pg_backend_pid() AND relation = 'lease_internal.timeline'::regclass; ROLLBACK}), "\n0",
+	'hosted: a session that has outlasted the period no longer looks it up');
 
 $node->append_conf('postgresql.conf', "lease.failover_grace = '2 d'");
 $node->restart;
