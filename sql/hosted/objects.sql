@@ -1,7 +1,8 @@
 -- Finds the objects of an installation in the catalog.
 -- Invariant: this file is plain SQL, because drop.sql includes it too.
 
-DROP FUNCTION IF EXISTS lease_internal.public_names(); -- the list of versions 1.2 to 1.5, without argument types
+-- An upgrade or a restored dump can bring helpers that are no longer part of an installation.
+DROP FUNCTION IF EXISTS lease_internal.public_names, lease_internal.acquire_round, lease_internal.accept_invalidations;
 
 -- Returns the routines in this schema that names.sql lists. Later scripts call this function and the next one to
 -- inspect an installation, so every version must have both.

@@ -1,5 +1,5 @@
 // SQL entry points that wait in the queue without blocking: lease_poll() and lease_poll_all().
-// Invariant: a role can neither acquire nor queue here unless it could with the older calls.
+// Invariant: a role can neither acquire nor queue here unless it could with the other calls.
 
 #include "entry/arguments.hpp"
 #include "entry/open_for_writing.hpp"

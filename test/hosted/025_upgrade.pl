@@ -19,7 +19,7 @@ my $plain = slurp_file("$Lease::Hosted::top/sql/lease-hosted-plain.sql");
 is(Lease::Hosted::script($node, 'postgres', 'remove-hosted') . Lease::Hosted::old_script($node, 'postgres', 'lease-hosted', '-U', 'tenant'),
 	'', 'version 1.1 is installed');
 $node->safe_psql('postgres', 'CREATE ROLE app; CREATE ROLE guest; CREATE ROLE backup LOGIN');
-my ($owner, $fenced, $waiter, $look) = map { Lease::Session->connect($node, user => 'tenant') } 1 .. 4;
+my ($owner, $fenced, $look) = map { Lease::Session->connect($node, user => 'tenant') } 1 .. 3;
 my $token = $owner->must(q{CALL lease_acquire('held', 'a', '1 h')});
 $owner->must(q{SELECT lease_set_note('held', 'a', 'a note'), lease_try('cooling', 'a', '1 h'), lease_release('cooling', 'a', '1 h');
 	CREATE TABLE counted (count bigint PRIMARY KEY, token bigint);
@@ -38,19 +38,21 @@ $fenced->must("BEGIN; SELECT lease_fence('held', $token)");
 is($owner->query($plain), '55P03', 'an upgrade gives up while a fence of version 1.1 stays open');
 is($owner->must(q{SELECT to_regproc('lease_renew_each')}), '', 'an upgrade that gave up has changed nothing');
 
-acquire($waiter, 'held', 'b', '1 h');
 my $load = Lease::Node::pgbench_start($node, '-U tenant -c 4', <<'SQL');
 SELECT 1 / lease_try('own :client_id', 'a', '1 h')::int, 1 / cardinality(lease_try_all('{set :client_id}', 'a', '1 h'));
-CALL lease_acquire('counter', ':client_id', '1 h') \gset
+SELECT lease_try('counter', ':client_id', '1 h') AS is_held \gset
+\if :is_held
+SELECT lease_token('counter', ':client_id') AS token \gset
 BEGIN;
 SELECT lease_fence('counter', :token);
 INSERT INTO counted SELECT count(*), :token FROM counted;
 COMMIT;
 SELECT 1 / lease_renew('counter', ':client_id', '1 h')::int;
 SELECT 1 / lease_release('counter', ':client_id')::int;
+\endif
 SELECT 1 / lease_release('own :client_id', 'a')::int;
 SQL
-ok(eventually($look, q{SELECT (SELECT count(*) > 10 FROM counted) AND waiters = 1 FROM leases WHERE name = 'held'}), 'clients work and wait in version 1.1');
+ok(eventually($look, 'SELECT count(*) > 10 FROM counted'), 'clients work in version 1.1');
 $fenced->send("DO \$\$ BEGIN WHILE pg_backend_pid() <> ALL (pg_blocking_pids($owner->{pid})) LOOP PERFORM pg_sleep(0.01); END LOOP; END \$\$; COMMIT");
 is($owner->send($plain)->answer->{message}, '', 'an upgrade under load waits for an open fence');
 is($fenced->answer->{state}, '', 'the fenced transaction commits');
@@ -60,7 +62,6 @@ Lease::Node::pgbench_stop($load, 'no call fails during the upgrade');
 is($look->must('SELECT bool_and(rises) FROM (SELECT token > lag(token) OVER (ORDER BY count) AS rises FROM counted) c'), 't', 'tokens rise through the upgrade');
 is($owner->must($state), $before, 'an upgrade keeps leases, notes and rights');
 is($owner->query("SELECT lease_fence('held', $token), lease_release('held', 'a')"), '|t', 'a token of version 1.1 passes the new fence');
-cmp_ok($waiter->got, '>', $token, 'a call that began to wait in version 1.1 gets the lease');
 
 is($owner->must(q{SELECT r, has_function_privilege(r, 'lease_renew_each'::regproc, 'EXECUTE'), has_function_privilege(r, 'lease_try_once'::regproc, 'EXECUTE'),
 	has_table_privilege(r, 'lease_runs', 'SELECT'), has_table_privilege(r, 'dist_lock_run', 'SELECT'), has_table_privilege(r, 'lease_internal.timeline', 'INSERT')

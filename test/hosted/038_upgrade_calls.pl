@@ -1,4 +1,4 @@
-# Calls that are in flight during an upgrade from any release finish with the new helpers.
+# Calls that are in flight during an upgrade from 1.9.1 or later finish with the new helpers.
 use strict;
 use warnings;
 use FindBin;
@@ -7,11 +7,11 @@ use lib "$FindBin::Bin/../harness/lib";
 use Lease::Hosted;
 use Lease::Node;
 use Lease::Queue qw(acquire eventually);
-use Lease::Releases qw(is_older need_sources releases_from);
+use Lease::Releases qw(need_sources releases_from);
 use Lease::Session;
 use Test::More;
 
-need_sources(releases_from('1.1'));
+need_sources(releases_from('1.9.1'));
 local $ENV{HOSTED} = 1;
 my $node = Lease::Node::make('upgrade_calls');
 $node->safe_psql('postgres', 'CREATE ROLE app LOGIN');
@@ -35,7 +35,7 @@ sub await_sleep
 	return;
 }
 
-for my $version (releases_from('1.1'))
+for my $version (releases_from('1.9.1'))
 {
 	is(script('remove-hosted') . script("../build/$version/sql/lease-hosted"), '', "version $version is installed");
 	$look->must('DROP TABLE IF EXISTS old_routine; CREATE TEMP TABLE old_routine AS TABLE routine');
@@ -45,36 +45,27 @@ for my $version (releases_from('1.1'))
 	$watcher->send("CALL lease_watch('watched', $token{watched})");
 	await_sleep($queued, $joint, $watcher);
 
-	my $allows_open_transactions = $version ne '1.1';    # that upgrade waits for them, see 025_upgrade.pl
-	if ($allows_open_transactions)
-	{
-		$polling->must('BEGIN');
-		acquire($polling, 'polled', 'b', '1 h');
-		$fenced->must("BEGIN; SELECT lease_fence('fenced', $token{fenced}), lease_try_all('{before}', 'a', '1 h')");
-		$releasing->send(q{SELECT lease_release('fenced', 'a')});
-		await_sleep($polling, $releasing);
-	}
+	$polling->must('BEGIN');
+	acquire($polling, 'polled', 'b', '1 h');
+	$fenced->must("BEGIN; SELECT lease_fence('fenced', $token{fenced}), lease_try_all('{before}', 'a', '1 h')");
+	$releasing->send(q{SELECT lease_release('fenced', 'a')});
+	await_sleep($polling, $releasing);
 
 	is(script('lease-hosted'), '', "$version: the upgrade does not wait for these calls");
-	if (!is_older($version, '1.6'))    # releases up to 1.6 have dropped or changed a few routines
-	{
-		# No helper calls lease_recovery_end(), which has changed its language in 1.10.
-		is($look->must(q{SELECT proname FROM (TABLE old_routine EXCEPT TABLE routine) AS changed WHERE proname <> 'lease_recovery_end'}),
-			'', "$version: the routines keep their names, arguments, results and languages");
-	}
+	# No helper calls the three exceptions.
+	is($look->must(q{SELECT proname FROM (TABLE old_routine EXCEPT TABLE routine) AS changed
+	                  WHERE proname NOT IN ('lease_recovery_end', 'acquire_round', 'accept_invalidations')}),
+		'', "$version: the routines keep their names, arguments, results and languages");
 	$holder->must("SELECT lease_release('$_', 'a')") for qw(queued joint watched polled);
 	cmp_ok($queued->got, '>', $token{queued}, "$version: a queued call gets its lease");
 	like($joint->got, qr/^\{\d+,\d+\}$/, "$version: a call for two leases gets both");
 	is($watcher->answer->{message}, '', "$version: a watcher returns");
 	is($look->must('TABLE lease_internal.queue'), '', "$version: the calls have left the queue");
 
-	if ($allows_open_transactions)
-	{
-		cmp_ok($polling->got, '>', $token{polled}, "$version: a call in a transaction block gets its lease");
-		like($fenced->query(q{SELECT lease_try_all('{after}', 'a', '1 h')}), qr/^\{\d+\}$/, "$version: an open transaction acquires another lease");
-		$_->must('COMMIT') for $polling, $fenced;
-		is($releasing->got, 't', "$version: a release that waited for a fence succeeds");
-	}
+	cmp_ok($polling->got, '>', $token{polled}, "$version: a call in a transaction block gets its lease");
+	like($fenced->query(q{SELECT lease_try_all('{after}', 'a', '1 h')}), qr/^\{\d+\}$/, "$version: an open transaction acquires another lease");
+	$_->must('COMMIT') for $polling, $fenced;
+	is($releasing->got, 't', "$version: a release that waited for a fence succeeds");
 }
 
 Lease::Node::unhurt($node);

@@ -65,8 +65,7 @@ for my $form (qw(extension hosted))
 		$form ne 'hosted' ? () : (
 			q{SELECT lease_internal.release_async('{job}', '{a}', '{NULL}', false)},
 			q{SELECT lease_internal.purge_round('0', true, '')},
-			q{SELECT lease_internal.acquire_or_queue(false, '{new}', 'a', '1 h', false, now(), '0', NULL, false)},
-			q{SELECT lease_internal.acquire_round(false, '{new}', 'a', '1 h', false, now(), '0', NULL)}));
+			q{SELECT lease_internal.acquire_or_queue(false, '{new}', 'a', '1 h', false, now(), '0', NULL, false)}));
 	for my $kind (sort keys %maintenance)
 	{
 		$admin->must($_) for 'DELETE FROM guest.made', $maintenance{$kind};
