@@ -40,11 +40,11 @@ is(runs('postgres', "$filled SELECT count(*) FROM work"), "\n1", 'the real one p
 is(runs('postgres', $late), 'LEASE', 'but not after the lease was lost');
 is($node->safe_psql('postgres', 'SELECT count(*) FROM work'), 1, 'and nothing came in');
 
-# A holder freezes inside a fenced transaction. The test shortens the timeout.
+# A holder freezes before it commits a renewal. The test shortens the timeout.
 $node->safe_psql('postgres', 'CREATE ROLE app LOGIN; ' . examples('fencing/idle-timeout.sql') =~ s/'10 s'/'1 s'/r);
 my $frozen = Lease::Session->connect($node, user => 'app');
-$frozen->must(q{BEGIN; SELECT lease_try('frozen', 'a', '1 h'); COMMIT; BEGIN; SELECT lease_fence('frozen', lease_token('frozen', 'a'))});
-is(runs('postgres', q{SET lock_timeout = '1 min'; SELECT lease_release('frozen', 'a')}), 't', 'idle-timeout.sql ends the fence of a frozen holder');
+$frozen->must(q{BEGIN; SELECT lease_try('frozen', 'a', '1 h'); COMMIT; BEGIN; SELECT lease_renew('frozen', 'a', '1 h')});
+is(runs('postgres', q{SET lock_timeout = '1 min'; SELECT lease_release('frozen', 'a')}), 't', 'idle-timeout.sql ends the transaction of a frozen holder');
 
 # A table in another database.
 my ($ddl, $write, $row) = examples('fencing/admit.sql', 'fencing/admitted-write.sql', 'fencing/row-token.sql');
