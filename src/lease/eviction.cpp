@@ -15,19 +15,6 @@ constexpr Usec exit_poll_interval = 2000;
 constexpr Usec max_gate_wait = 60000000;
 constexpr Usec deadlock_check_margin = 100000;
 
-// Returns the PIDs of the other backends that hold the gate. Prepared transactions have none.
-List *gate_holders(const LOCKTAG &gate) {
-    int count = 0;
-    const VirtualTransactionId *holders = GetLockConflicts(&gate, gate_exclusive, &count);
-    List *pids = NIL;
-    for (int i = 0; i < count; i++) {
-        const PGPROC *process = server::process_of(holders[i]);
-        if (process != nullptr && server::is_running(process, holders[i]))
-            pids = lappend_int(pids, process->pid);
-    }
-    return pids;
-}
-
 // Returns how long the backend had been idle in a transaction at `now`, according to the current
 // snapshot of pg_stat_activity. Returns 0 in any other state, and if track_activities is off.
 Usec idle_time(int pid, Usec now) {
@@ -103,7 +90,7 @@ Eviction evict_silent_fences(LeaseTuple &lease) {
     pgstat_clear_backend_activity_snapshot();
     for (int i = 0; i < list_length(fences); i++) {
         const int pid = list_nth_int(fences, i);
-        const Usec idle = idle_time(pid, now);
+        const Usec idle = pid != 0 ? idle_time(pid, now) : 0;
         if (idle >= silence && terminate_if_silent(lease, pid, now, silence))
             terminated = lappend_int(terminated, pid);
         else

@@ -178,6 +178,18 @@ bool has_conflicting_holder(const LOCKTAG &tag, LOCKMODE mode) {
     return count > 0;
 }
 
+List *gate_holders(const LOCKTAG &gate) {
+    int count = 0;
+    const VirtualTransactionId *holders = GetLockConflicts(&gate, gate_exclusive, &count);
+    List *pids = NIL;
+    for (int i = 0; i < count; i++) {
+        const PGPROC *process = server::process_of(holders[i]);
+        const bool is_running = process != nullptr && server::is_running(process, holders[i]);
+        pids = lappend_int(pids, is_running ? process->pid : 0);
+    }
+    return pids;
+}
+
 bool is_held_by_session(const LOCKTAG &tag) {
     if (!try_lock(tag, ShareLock))
         return true;

@@ -70,6 +70,9 @@ void release_lock(const LOCKTAG &tag, LOCKMODE mode);
 // misses a holder that is between transactions, because GetLockConflicts() reports VXIDs.
 bool has_conflicting_holder(const LOCKTAG &tag, LOCKMODE mode);
 
+// Returns the PIDs of the other backends that hold the gate, and 0 for each prepared transaction.
+List *gate_holders(const LOCKTAG &gate);
+
 // Returns true if another backend holds the lock exclusively, even between transactions. Finds out
 // by briefly taking ShareLock.
 bool is_held_by_session(const LOCKTAG &tag);
