@@ -65,6 +65,18 @@ void run_and_check(const Config &config, Report &report) {
         BOOST_ERROR(line);
 }
 
+// Does MINUTES runs, and up to three more if none of them has had this fault.
+void run_with_fault(Config config, const std::string &fault) {
+    const std::int64_t runs = number_from_environment("MINUTES", 1);
+    config.seed = seed_from_environment();
+    Report report;
+    for (std::int64_t i = 0; i < runs || (i < runs + 3 && report.count(fault) == 0);
+         i++, config.seed++)
+        run_and_check(config, report);
+    std::cout << report.summary() << std::flush;
+    BOOST_TEST(report.count(fault) > 0);
+}
+
 } // namespace
 
 BOOST_AUTO_TEST_SUITE(runs)
@@ -89,17 +101,19 @@ BOOST_AUTO_TEST_CASE(all_properties_hold_under_all_nemeses) {
 }
 
 BOOST_AUTO_TEST_CASE(recovery_period_preserves_mutual_exclusion_across_crashes) {
-    const std::int64_t runs = number_from_environment("MINUTES", 1);
-    const char *crash = "server crashed after a grant";
     Config config;
-    config.seed = seed_from_environment();
     with_recovery_grace(config);
-    Report report;
-    for (std::int64_t i = 0; i < runs || (i < runs + 3 && report.count(crash) == 0);
-         i++, config.seed++)
-        run_and_check(config, report);
-    std::cout << report.summary() << std::flush;
-    BOOST_TEST(report.count(crash) > 0);
+    run_with_fault(config, "server crashed after a grant");
+}
+
+// The clients have no idle timeout here, and no other fault ends their sessions first.
+BOOST_AUTO_TEST_CASE(frozen_holders_are_evicted_and_never_write_late) {
+    Config config;
+    config.nemeses = {"freeze holder", "break"};
+    config.baseline = 0;
+    config.chaos = 6 * second;
+    config.healing = 0; // resetting the clock puts the expiries minutes ahead
+    run_with_fault(config, "session evicted");
 }
 
 BOOST_AUTO_TEST_CASE(checker_finds_stale_writes_without_the_fence) {

@@ -64,13 +64,14 @@ void Client::connect() {
     session_.reset();
     via_proxy_ =
         shared_.phase == Phase::chaos && config_.nemeses.count("proxy") != 0 && rng_.one_in(2);
-    session_ = std::make_unique<Session>(connect_with_retry(text(
-        "application_name=client options='-c lock_timeout=2s -c statement_timeout=5s "
-        "-c idle_in_transaction_session_timeout=3s -c deadlock_timeout=100ms "
-        "-c default_transaction_isolation=",
-        escaped(random_isolation_level()), " -c synchronous_commit=", rng_.one_in(2) ? "on" : "off",
-        " -c lease.recovery_grace=", config_.recovery_grace, "us'",
-        via_proxy_ ? text(" host=", std::getenv("PGHOST"), "/proxy") : "")));
+    session_ = std::make_unique<Session>(connect_with_retry(
+        text("application_name=client options='-c lock_timeout=2s -c statement_timeout=5s "
+             "-c deadlock_timeout=100ms -c idle_in_transaction_session_timeout=",
+             config_.nemeses.count("freeze holder") != 0 ? "0" : "3s",
+             " -c default_transaction_isolation=", escaped(random_isolation_level()),
+             " -c synchronous_commit=", rng_.one_in(2) ? "on" : "off",
+             " -c lease.recovery_grace=", config_.recovery_grace, "us'",
+             via_proxy_ ? text(" host=", std::getenv("PGHOST"), "/proxy") : "")));
     lost_ = false;
     transaction_ = {};
     has_savepoint_ = false;

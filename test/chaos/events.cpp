@@ -31,6 +31,13 @@ Event Event::fault(const std::string &text) {
     return event;
 }
 
+Event Event::clock_jump(const ClockJump &jump) {
+    Event event;
+    event.type = Type::clock_jump;
+    event.jump = jump;
+    return event;
+}
+
 Event Event::crash(Span when) {
     Event event;
     event.type = Type::crash;
@@ -66,10 +73,7 @@ void EventWriter::emit(const Transaction &transaction) const {
 }
 
 void EventWriter::emit(const ClockJump &jump) const {
-    Event event;
-    event.type = Event::Type::clock_jump;
-    event.jump = jump;
-    emit(event);
+    emit(Event::clock_jump(jump));
 }
 
 void EventWriter::emit(Event::Type type, const std::string &text) const {

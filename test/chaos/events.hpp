@@ -49,6 +49,7 @@ struct Event {
     char text[200] = {};
 
     static Event fault(const std::string &text);
+    static Event clock_jump(const ClockJump &jump);
     static Event crash(Span when);
     static Event uncontended_denial(Span when);
 };

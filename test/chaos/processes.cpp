@@ -89,15 +89,34 @@ bool Processes::maybe_kill_client(int number) {
     return true;
 }
 
-// Pauses clients that hold or fence a lease, but never all clients, because one has to take over.
-bool Processes::maybe_pause_client(int number, bool holds) {
+// Never pauses all clients, because one has to take over.
+bool Processes::pause_client(int number) {
     const pid_t client = clients_[number];
-    if (config_.nemeses.count("pause client") == 0 || !holds ||
-        paused_until_.size() >= clients_.size() / 3 || paused_until_.count(client) != 0 ||
-        !rng_.one_in(40 / config_.fault_rate) || kill(client, SIGSTOP) != 0)
+    if (paused_until_.size() >= clients_.size() / 3 || paused_until_.count(client) != 0 ||
+        kill(client, SIGSTOP) != 0)
         return false;
     paused_until_[client] = now() + rng_.between(config_.max_ttl / 2, 3 * config_.max_ttl);
     return true;
+}
+
+bool Processes::maybe_pause_client(int number, bool holds) {
+    return config_.nemeses.count("pause client") != 0 && holds &&
+           rng_.one_in(40 / config_.fault_rate) && pause_client(number);
+}
+
+bool Processes::maybe_freeze_holder(int number, const Operation &operation) {
+    return config_.nemeses.count("freeze holder") != 0 && operation.kind == Kind::fence &&
+           operation.outcome == Outcome::ok && rng_.one_in(2) && pause_client(number);
+}
+
+// Makes a frozen holder look silent without waiting that long. So does every other client that is
+// between two statements, and its eviction then races with its next one.
+ClockJump Processes::skip_silence() {
+    constexpr Usec silence = 11 * second;
+    ClockJump jump{now(), never, shared_.clock_offset + silence};
+    shared_.clock_offset = jump.offset;
+    jump.to = now();
+    return jump;
 }
 
 std::vector<Event> Processes::inject_faults(const Event &event) {
@@ -107,6 +126,8 @@ std::vector<Event> Processes::inject_faults(const Event &event) {
     const bool ok = operation.outcome == Outcome::ok;
     if (maybe_kill_client(event.client))
         return {Event::fault("client killed")};
+    if (maybe_freeze_holder(event.client, operation))
+        return {Event::clock_jump(skip_silence()), Event::fault("holder frozen behind a fence")};
     if (maybe_pause_client(event.client, ok))
         return {Event::fault(operation.transaction != 0 ? "client paused in a transaction"
                                                         : "client paused")};

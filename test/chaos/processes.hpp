@@ -26,7 +26,7 @@ public:
     bool next_event(Event &event);
 
     // Injects the faults that are timed by a client's operation: it may pause or kill that client,
-    // or crash the server. Returns the events to record for them.
+    // move the clock, or crash the server. Returns the events to record for them.
     std::vector<Event> inject_faults(const Event &event);
     void resume_due_clients();
 
@@ -38,6 +38,9 @@ private:
     void start_nemesis(std::uint64_t stream, const std::function<void(NemesisContext &)> &body);
     bool maybe_kill_client(int number);
     bool maybe_pause_client(int number, bool holds);
+    bool maybe_freeze_holder(int number, const Operation &operation);
+    bool pause_client(int number);
+    ClockJump skip_silence();
     static void kill_all(std::vector<pid_t> &pids);
 
     const Config &config_;

@@ -188,7 +188,7 @@ void roll_back_prepared(Session &session) {
         session.query_or_throw(text("ROLLBACK PREPARED '", *row[0], "'"));
 }
 
-// Counts the takeovers in the server log, and collects the lines that indicate a bug.
+// Counts the takeovers and evictions in the server log, and collects the lines that indicate a bug.
 void scan_log(std::streamoff from, Run &run) {
     static const std::vector<std::string> error_patterns = {
         "PANIC:", "TRAP:", "you don't own a lock", " leak", "by signal 6:", "by signal 11:"};
@@ -196,6 +196,8 @@ void scan_log(std::streamoff from, Run &run) {
     log.seekg(from);
     for (std::string line; std::getline(log, line);) {
         run.takeovers += line.find(" was taken over because ") != std::string::npos ? 1 : 0;
+        if (line.find(" because its fence blocks expired lease ") != std::string::npos)
+            run.faults["session evicted"]++;
         for (const std::string &pattern : error_patterns)
             if (line.find(pattern) != std::string::npos)
                 run.history.unexpected_errors.push_back(line);
