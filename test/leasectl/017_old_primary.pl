@@ -38,9 +38,10 @@ $_->stop for @{ $safe->{servers} };
 
 subtest 'end-stall.sql starts no job whose grant waits for the standby' => sub {
 	my $primary = Lease::Node::make('stall', streaming => 1);
+	Lease::Ctl::make_waiters_block($primary);
 	my $standby = Lease::Node::standby_of($primary, 'stall_standby', synchronous => 1);
 	my ($look, $holder) = map { Lease::Session->connect($primary) } 1, 2;
-	my $stalled = sub { $look->must(q{SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ 'lease_(acquire|poll)'}) };
+	my $stalled = sub { $look->must(q{SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ 'lease_acquire'}) };
 	$look->must(q{SELECT lease_try('job', 'first', '1 h')});
 	my $waiter = Lease::Ctl::start($primary, qw(run job --ttl 5min --wait forever -- echo started));
 	$primary->poll_query_until('postgres', q{SELECT waiters = 1 FROM leases}) or die $waiter->err;

@@ -13,6 +13,7 @@ use Test::More;
 use Time::HiRes qw(time sleep);
 
 my $node = Lease::Node::make('trouble');
+Lease::Ctl::make_waiters_block($node);
 my $dir = $node->basedir;
 my ($host, $port) = ($node->host, $node->port);
 

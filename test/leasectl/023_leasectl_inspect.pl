@@ -101,6 +101,7 @@ is($watching->status, 'killed by 15', 'ls --watch until it is ended');
 
 # waiters
 is((leasectl('waiters', '--json'))[1], "[]\n", 'waiters --json of nothing');
+Lease::Ctl::make_waiters_block($node);
 my @queue;
 for my $place (1 .. 3)
 {
@@ -170,7 +171,7 @@ $fence->query_safe('COMMIT');
 is(sql(q{SELECT state FROM leases WHERE name = 'later'}), 'held', 'the lease is still held afterwards');
 $fence->query_safe(q{BEGIN; SELECT lease_fence('later', token) FROM leases WHERE name = 'later'});
 $breaking = Lease::Ctl::start($node, 'break', 'later');
-ok(Lease::Ctl::wait_for(sub { $breaking->err =~ /\b$pid\b/ }), 'break: names the process that it waits for') if !$ENV{HOSTED};
+ok(Lease::Ctl::wait_for(sub { $breaking->err =~ /\b$pid\b/ }), 'break: names the process that it waits for');
 $fence->query_safe('COMMIT');
 is($breaking->status, 0, 'break: succeeds after the fence');
 sql(q{SELECT lease_try('later', 'frozen', '1 h')});

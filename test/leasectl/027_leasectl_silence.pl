@@ -14,6 +14,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $node = Lease::Node::make('silence', listen_addresses => '127.0.0.1', log_connections => 'on');
+Lease::Ctl::make_waiters_block($node);
 my $dir = $node->basedir;
 
 sub sql { return $node->safe_psql('postgres', $_[0]) }

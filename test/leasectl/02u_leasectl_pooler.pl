@@ -141,7 +141,8 @@ subtest 'long waits' => sub {
 		push @waiters, Lease::Ctl::start($node, qw(run turn -d transaction --wait forever sh -c), "echo $position >>'$dir/order'", $routes[ $position % 2 ]);
 		await_waiters('turn', $position);
 	}
-	is(sql(q{SELECT count(pid) FROM lease_waiters WHERE name = 'turn'}), 5, 'waiters with direct connections or a TCP proxy block');
+	is(sql(q{SELECT count(pid) FROM lease_waiters WHERE name = 'turn'}), $ENV{HOSTED} ? 0 : 5,
+		'waiters with direct connections or a TCP proxy block, unless the database has the hosted script');
 	sql(q{SELECT lease_release('turn', 'first')});
 	$_->status for @waiters;
 	is(slurp_file("$dir/order"), "1\n2\n3\n4\n5\n", 'and are served in order');

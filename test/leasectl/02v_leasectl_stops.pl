@@ -14,6 +14,7 @@ use PostgreSQL::Test::Utils;
 use Test::More;
 
 my $node = Lease::Node::make('stops');
+Lease::Ctl::make_waiters_block($node);
 my $dir = $node->basedir;
 my $look = Lease::Session->connect($node);
 my %numbers = (HUP => 1, INT => 2, QUIT => 3, TERM => 15);

@@ -157,6 +157,14 @@ sub require_password
 	return;
 }
 
+# Makes direct waiters block on the hosted script too, as they do if it is older than 1.12.
+sub make_waiters_block
+{
+	my ($node) = @_;
+	$node->safe_psql('postgres', 'ALTER FUNCTION dist_lock_schedule RENAME TO hidden_schedule') if $ENV{HOSTED};
+	return;
+}
+
 sub wait_for
 {
 	my ($condition, $seconds) = @_;
