@@ -8,7 +8,9 @@ BEGIN
      WHERE name IS NOT NULL AND (name = ANY (old_objects) AND pg_get_userbyid(owner) = current_user) IS NOT TRUE
        -- pg_restore --clean of an older dump leaves our newer routines behind, which its list of objects lacks.
        AND NOT (installed IS NOT NULL AND pg_get_userbyid(owner) = current_user AND object IN (
-           SELECT oid::regprocedure::text FROM pg_proc WHERE 'search_path=lease_internal, pg_temp' = ANY (proconfig)));
+           SELECT oid::regprocedure::text FROM pg_proc
+            WHERE 'search_path=lease_internal, pg_temp' = ANY (proconfig)
+               OR (starts_with(proname, 'dist_lock_') AND starts_with(obj_description(oid, 'pg_proc'), 'Internal. '))));
     IF installed IS NOT NULL AND existing.name = ANY (old_objects) THEN
         RAISE duplicate_object USING MESSAGE = format('%s already exists', existing.object),
             DETAIL = format('All objects of lease need one owner, but this one belongs to role "%s", '

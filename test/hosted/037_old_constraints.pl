@@ -48,7 +48,8 @@ is($owner->must($constraints), 0, 'it drops both constraints');
 like($job->query(q{CALL lease_acquire('after the dump', 'a', '1 h')}), qr/^\d{16}$/, 'an open session goes on working');
 
 my (undef, $errors) = run_command([ 'pg_restore', '--clean', @connection, $dump ]);
-is_deeply([ grep { !/schema "?lease_internal\b/ } $errors =~ /ERROR: +(.*)/g ], [], 'pg_restore --clean replaces everything but the schema');
+is_deeply([ grep { !/schema "?lease_internal\b|\.acquire_round\(.* does not exist/ } $errors =~ /ERROR: +(.*)/g ], [],
+	'pg_restore --clean drops everything but the schema, and a helper that the upgrade has already dropped');
 is($owner->must($rows), $dumped, 'the tables have exactly the rows of the dump');
 is(script('lease-hosted'), '', 'the script upgrades the restored installation');
 like($job->query(q{CALL lease_acquire('after the restore', 'a', '1 h')}), qr/^\d{16}$/, 'the open session uses the restored routines');
