@@ -135,7 +135,7 @@ BOOST_AUTO_TEST_CASE(waits_that_began_before_a_failover_fail_in_its_period) {
         });
     };
     auto first = start(7s);
-    eventually([] { return !Database(primary()).sql("SELECT pid FROM lease_waiters").empty(); });
+    eventually([] { return !Database(primary()).sql("SELECT kind FROM lease_waiters").empty(); });
     auto behind = start(6s);
     fail_over();
     BOOST_CHECK(behind.get());

@@ -123,6 +123,8 @@ BOOST_AUTO_TEST_CASE(a_wait_inside_the_fence_of_a_released_lease_gets_a_warning)
 BOOST_AUTO_TEST_CASE(polling_waiters_block_when_the_server_has_room_again) {
     const Leases leases;
     const Database db;
+    if (db.sql("SELECT count(*) FROM pg_extension WHERE extname = 'lease'") == "0")
+        return; // On the hosted script, waiters block only if `waits` is set.
     const std::string alter = "ALTER DATABASE " + db.sql("SELECT current_database()");
     db.sql(alter + " CONNECTION LIMIT 100");
     std::vector<std::future<void>> waits;
