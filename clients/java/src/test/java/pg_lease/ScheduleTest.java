@@ -56,7 +56,7 @@ final class ScheduleTest extends Fixture {
   @ParameterizedTest
   @ValueSource(booleans = {false, true})
   void interruptOfLossDoesNotEndTheSchedule(boolean isVirtual) throws Exception {
-    Loop loop = start(isVirtual ? Thread.ofVirtual() : Thread.ofPlatform(), "job", lease -> {
+    final Loop loop = start(isVirtual ? Thread.ofVirtual() : Thread.ofPlatform(), "job", lease -> {
       assertEquals(isVirtual, Thread.currentThread().isVirtual());
       try {
         if (lease.runAttempt() == 1) {
