@@ -88,6 +88,7 @@ my %scenarios = (
 		my ($s) = @_;
 		my $role = application_role($s);
 		my ($paused, $rival) = map { $s->jobs(PGUSER => $role) } 1, 2;
+		$_->runs('done', 'first') for $paused, $rival;    # The busy transaction would idle while a JVM starts.
 		my %sessions = map { $_ => $s->session(user => $role) } qw(long busy open);
 		for my $name (qw(long busy))
 		{
