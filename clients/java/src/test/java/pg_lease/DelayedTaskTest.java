@@ -119,8 +119,8 @@ final class DelayedTaskTest extends FailoverFixture {
     next.start();
     // A standby that lacks the lease may only be lagging.
     eventually(() -> hasLogged("could not check lease \"long\""));
-    await(Server.url(next), "SELECT true FROM pg_stat_statements WHERE query ~ 'lease_token'"
-        + " AND query ~ 'pg_is_in_recovery' AND calls > 1");
+    await(Server.url(next),
+        "SELECT true FROM pg_stat_statements WHERE query ~ 'NO LOAD BALANCE' AND calls > 1");
     Background.start(() -> {
       next.control("promote");
       return null;

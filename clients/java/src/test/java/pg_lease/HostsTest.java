@@ -11,12 +11,12 @@ import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.SQLException;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Properties;
 import java.util.UUID;
 import java.util.concurrent.CyclicBarrier;
 import java.util.function.Function;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -27,7 +27,6 @@ import org.postgresql.ds.PGSimpleDataSource;
 final class HostsTest extends Fixture {
   private static final String READ_ONLY = "25006";
 
-  private final List<HikariDataSource> pools = new ArrayList<>();
   private final List<Function<String, Leases>> ways = List.of(
       url -> new Leases(url, null, null),
       url -> new Leases(simple(url)),
@@ -47,7 +46,6 @@ final class HostsTest extends Fixture {
   private HikariDataSource hikari(String url) {
     HikariDataSource pool = pool(2);
     pool.setJdbcUrl(url);
-    pools.add(pool);
     return pool;
   }
 
@@ -81,18 +79,21 @@ final class HostsTest extends Fixture {
 
   @Test
   void jobsShareTheConnectionsOfFullPrimary() throws Exception {
-    sql("CREATE ROLE crowded LOGIN");
-    closing(() -> sql("DROP ROLE crowded"));
-    Server standby = closing(Server.standby());
-    sql("ALTER ROLE crowded CONNECTION LIMIT 2");
-    String url = url("jobs", "crowded").replace("/jobs", ",127.0.0.1:" + standby.port + "/jobs");
-    for (String target : List.of("", "&targetServerType=primary")) {
-      for (Function<String, Leases> way : ways) {
-        await("SELECT count(*) = 0 FROM pg_stat_activity WHERE usename = 'crowded'");
-        runManyJobs(way.apply(url + target));
-        pools.forEach(HikariDataSource::close);
-      }
+    // Each machine has its own role, because its pool stays open until the end of the test.
+    List<String> roles = IntStream.range(0, ways.size() + 1).mapToObj(i -> "crowded" + i).toList();
+    for (String role : roles) {
+      sql("CREATE ROLE " + role + " LOGIN CONNECTION LIMIT 2");
+      closing(() -> sql("DROP ROLE " + role));
     }
+    String hosts = ",127.0.0.1:" + closing(Server.standby()).port + "/jobs";
+    List<String> urls =
+        roles.stream().map(role -> url("jobs", role).replace("/jobs", hosts)).toList();
+    for (int i = 0; i < ways.size(); i++) {
+      runManyJobs(ways.get(i).apply(urls.get(i)));
+    }
+    // The driver would remember for 10 s that the primary has refused the other machines.
+    runManyJobs(
+        new Leases(urls.getLast() + "&targetServerType=primary&hostRecheckSeconds=0", null, null));
   }
 
   private void runManyJobs(Leases machine) throws Exception {
