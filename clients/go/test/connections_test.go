@@ -111,7 +111,7 @@ func TestWaitsLeaveAConnectionForReleases(t *testing.T) {
 			held := s.hold(fmt.Sprint(i), time.Hour)
 			waiters[&held] = start(func() error { return s.run(held.Name, lease.Wait(patience)) })
 		}
-		s.await("SELECT count(pid) > 0 FROM lease_waiters WHERE kind = 'acquire'")
+		s.await("SELECT count(*) > 0 FROM lease_waiters WHERE kind = 'acquire' AND (pid IS NOT NULL OR $1)", isHosted)
 		for held, waiter := range waiters {
 			s.is(held.end(nil), nil)
 			s.is(<-waiter, nil)
