@@ -1,6 +1,7 @@
 # Collects the scenarios. Each is a title, about how many seconds it takes, what happens and has to be true, and options:
 #   load              its need of processor time, if one ticking probe needs 1
 #   restarts          it restarts or fills the server, so it gets one for itself
+#   blocking          it is about waiters that block, so they do that on the hosted script too
 #   needs_extension   it does not apply to the hosted script
 #   needs             it applies to the languages with this property in Languages.pm
 #   since             it applies to servers of this version and later ones

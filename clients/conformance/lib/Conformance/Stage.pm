@@ -43,6 +43,13 @@ sub session
 sub sql { my ($self, $sql) = @_; return $self->{look}->must($sql) }
 sub has_function { my ($self, $name) = @_; return $self->sql("SELECT count(*) FROM pg_proc WHERE proname = '$name'") }
 
+# Makes the hosted script look like version 1.11, on which the libraries do not prefer polling.
+sub prefer_blocking
+{
+	my ($self) = @_;
+	return $ENV{HOSTED} && $self->has_function('dist_lock_schedule') && $self->sql('ALTER FUNCTION dist_lock_schedule RENAME TO hidden');
+}
+
 # Returns a session whose open transaction has run the statement.
 sub begin
 {

@@ -85,7 +85,7 @@ my %scenarios = (
 		$s->expect_is($s->blocking, 2, 'waiters that block');
 		$s->release;
 		serve($s, @waiters);
-	}, @options ],
+	}, @options, blocking => 1 ],
 	153 => [ 'behind pgbouncer, a hand-over and a list reach their waiters, and one that leaves or dies makes room', 12, sub {
 		my ($s) = @_;
 		$s->use_pooler(2);
