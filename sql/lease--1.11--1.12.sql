@@ -146,7 +146,7 @@ BEGIN
     SELECT r.attempt, r.token, r.state, r.period, now - COALESCE(r.finished_at, r.started_at) AS age INTO run
       FROM lease_runs AS r
      WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" ORDER BY r.succeeded IS TRUE DESC, r.attempt DESC LIMIT 1;
-    SELECT l.state, l.acquired_at, l.expiry INTO lease FROM leases AS l WHERE l.name = name COLLATE "C";
+    SELECT l.state, l.token, l.acquired_at, l.expiry INTO lease FROM leases AS l WHERE l.name = name COLLATE "C";
 
     -- The first case that applies decides.
     IF run.period <> every OR date_trunc('month', run.period) <> date_trunc('month', every) THEN
@@ -181,6 +181,11 @@ BEGIN
         sleep := LEAST('10 s', COALESCE(lease_recovery_end(), now) - now); -- an operator can shorten that time
     ELSE
         due := true;
+        -- A run that was still in progress at the end of its period has counted as a success so far.
+        SELECT pg_catalog.format('key "%s" of lease "%s" is skipped, because its run was lost after its period', r.key, name)
+          INTO warning FROM lease_runs AS r
+         WHERE r.name = name COLLATE "C" AND r.token = lease.token AND r.succeeded IS NULL AND r.period_end < lease.expiry
+           AND r.key <> key COLLATE "C";
     END IF;
 
     IF delay_reason IS NOT NULL THEN
@@ -199,7 +204,7 @@ COMMENT ON FUNCTION dist_lock_schedule(text, interval, text, interval, integer, 
 SET LOCAL search_path = pg_catalog, pg_temp;
 
 -- An update opens nothing that an administrator has closed. So each new routine gets the rights of an old one, its model.
--- lease_skip_recovery() affects other databases too, so it only loses what its model lacks, and gains nothing.
+-- lease_skip_recovery() affects other databases too, so the roles of its model get it only through default privileges.
 DO LANGUAGE plpgsql $$
 DECLARE
     heir record;

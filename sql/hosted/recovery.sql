@@ -6,7 +6,8 @@
 --   recovery_grace   named after the timeline. Any unknown timeline starts a period, and so does a restored dump.
 --   failover_grace   named after the timeline and the database, so that a copy of an idle template does not mistake the
 --                    template's last timeline for its own past. Only a promotion starts a period.
--- If a name has several rows, the earliest end counts.
+-- If a name has several rows, -infinity wins, and otherwise the latest end, because configure() cannot lengthen the period
+-- in a row that is not committed yet.
 
 -- Returns the timeline ID in eight hexadecimal digits, followed by the system identifier.
 CREATE OR REPLACE FUNCTION lease_internal.current_timeline() RETURNS text
@@ -120,7 +121,7 @@ DECLARE
     may_be_stale boolean;
 BEGIN
     SELECT grants_from, xmax <> '0' INTO ends_at, may_be_stale FROM timeline
-     WHERE name = here AND noted_in = tableoid ORDER BY grants_from LIMIT 1;
+     WHERE name = here AND noted_in = tableoid ORDER BY isfinite(grants_from), grants_from DESC LIMIT 1;
     IF FOUND THEN
         IF may_be_stale THEN
             PERFORM require_current_period(here);

@@ -41,8 +41,13 @@ void take_gate_for_break(LeaseTuple &lease, const LOCKTAG &gate) {
     WaitLimit limit{std::nullopt, /*lock_timeout=*/true};
     do {
         lease = find_tuple(*lease.table, lease.name);
+        const Row *row = lease.row_or_null();
+        const bool is_held = row != nullptr && row->expiry > read_clock();
         limit.deadline = end_of_gate_wait(evict_silent_fences(lease).next_at);
-        limit.already_waited = Max(read_clock() - began, 0);
+        const Usec now = read_clock();
+        limit.already_waited = Max(now - began, 0);
+        if (is_held)
+            limit.deadline = Max(*limit.deadline, now + limit.already_waited);
     } while (!wait_for_lock(gate, gate_exclusive, limit));
 }
 

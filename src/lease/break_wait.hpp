@@ -1,5 +1,6 @@
 // Lets lease_break() wait for the gate. It waits in rounds, and evicts silent fences in between
-// (see eviction.hpp). New fences get in when a round ends, so each lasts as long as possible.
+// (see eviction.hpp). While the lease is held, new fences get in when a round ends. Each round then
+// lasts as long as all earlier ones together, so that one eventually outlasts the open fences.
 // Invariant: lock_timeout limits all rounds together.
 #ifndef LEASE_LEASE_BREAK_WAIT_HPP
 #define LEASE_LEASE_BREAK_WAIT_HPP

@@ -3,6 +3,7 @@
 #include "lease/note.hpp"
 #include "lease/purge_wait.hpp"
 #include "lease/tokens.hpp"
+#include "locks/gate.hpp"
 #include "locks/wait.hpp"
 #include "storage/durability.hpp"
 #include "storage/statement.hpp"
@@ -51,12 +52,17 @@ void collect_idle(Table &table, Usec idle, BlockNumber &next, Batch &found) {
     table_endscan(scan);
 }
 
+// Without the row of an expired lease, no attempt could evict the fences that still block it.
+bool has_open_tenure(const LeaseTuple &lease) {
+    return lease.row.owner && has_conflicting_holder(gate_tag(lease.name), gate_exclusive);
+}
+
 // Locks the row and returns its token, if it is still idle and that needs no wait.
 std::optional<std::int64_t> lock_if_idle(Table &table, std::string_view name, Usec idle) {
     LeaseTuple lease = find_tuple(table, name);
     std::optional<std::int64_t> token;
     if (is_idle(lease.row_or_null(), idle) && has_next_token(lease.row) &&
-        try_lock_row(lease, ChangeKind::removal) == RowStatus::ok)
+        !has_open_tenure(lease) && try_lock_row(lease, ChangeKind::removal) == RowStatus::ok)
         token = lease.row.token;
     unpin_tuple(lease);
     return token;

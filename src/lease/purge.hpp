@@ -9,8 +9,8 @@
 
 namespace lease {
 
-// Deletes leases that have been available for at least `idle`, skipping locked rows, and returns
-// their number. Errors: those of triggers and foreign keys.
+// Deletes leases that have been available for at least `idle`, skipping locked rows and fenced
+// leases, and returns their number. Errors: those of triggers and foreign keys.
 std::int64_t purge_leases(Table &table, Usec idle);
 
 // Purges a few hundred rows, starting at block `next`. Advances `next`, to InvalidBlockNumber at

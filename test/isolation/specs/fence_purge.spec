@@ -16,6 +16,7 @@ step p_purge    { SELECT lease_purge('0'); }
 step p_commit   { COMMIT; }
 step p_rollback { ROLLBACK; }
 step p_expire   { UPDATE dist_lock SET expiry = clock_timestamp() WHERE name = 'live'; }
+step p_delete   { DELETE FROM dist_lock WHERE name = 'live'; }
 step p_left     { SELECT name FROM dist_lock ORDER BY 1; }
 
 session t
@@ -51,9 +52,11 @@ permutation p_begin p_purge t_renew p_commit
 # Leases that were taken after the snapshot of the purge stay.
 permutation p_rr t_try p_purge p_commit p_left # extension only
 permutation p_rr t_short p_purge p_commit p_left # extension only
-# The row is deleted while a fence is open. No owner gets the lease until the fence ends.
-permutation t_begin t_pass p_expire p_purge p_left q_try t_commit q_try # extension only
+# The purge skips an expired lease with an open fence.
+permutation t_begin t_pass p_expire p_purge p_left t_commit p_purge p_left # extension only
+# The row is deleted manually while a fence is open. No owner gets the lease until the fence ends.
+permutation t_begin t_pass p_expire p_delete p_left q_try t_commit q_try # extension only
 # After a fence and a renewal, the row is locked and stays.
 permutation t_begin t_fence p_purge p_left q_try t_commit q_try p_left
 # The row is deleted while a session waits for the lease. The session gets the lease with a higher token.
-permutation t_begin t_pass p_expire q_wait p_purge p_left t_commit # extension only
+permutation t_begin t_pass p_expire q_wait p_delete p_left t_commit # extension only

@@ -155,6 +155,12 @@ sub which_sessions
 	is(tries($name), 't', 'the lease is available after it has finished');
 
 	($name, $fence) = held('1 min');
+	$frozen = in_transaction($fence);
+	advance(61);
+	$admin->must(q{SELECT lease_purge('0')});
+	is(tries($name), 't', 'a purge does not prevent the eviction');
+
+	($name, $fence) = held('1 min');
 	my ($second, $second_fence) = held('1 h');
 	$frozen = in_transaction("$fence; $second_fence");
 	advance(61);
@@ -271,6 +277,21 @@ sub breaks
 	await_wait($breaker->send("SELECT lease_break('$name')"));
 	advance(61, $breaker);
 	is($breaker->got . is_connected($frozen), 't0', 'a break that began before the expiry evicts too');
+
+	# A new fence starts every 50 s, and each lasts for at least 100 s.
+	($name, $fence) = held('1 day');
+	my @workers = in_transaction($fence);
+	await_wait($breaker->send("SELECT lease_break('$name')"));
+	for (1 .. 12)
+	{
+		push @workers, session()->send("BEGIN; $fence");
+		advance(50, $breaker);
+		last if $breaker->done(0.2);
+		shift(@workers)->vanish if @workers > 2;
+	}
+	ok($breaker->done, 'overlapping long fences do not starve a break');
+	$_->vanish for @workers;
+	is($breaker->got, 't', 'and it succeeds');
 
 	($name, $fence) = held('1 h');
 	$frozen = in_transaction($fence);

@@ -111,6 +111,13 @@ is($open{hosted}->must(q{BEGIN; SELECT lease_recovery_end(); SELECT count(*) FRO
 	WHERE pid = pg_backend_pid() AND relation = 'lease_internal.timeline'::regclass; ROLLBACK}), "\n0",
 	'hosted: a session that has outlasted the period no longer looks it up');
 
+switch_over('third');
+my $first_call = session('hosted');
+$first_call->must(q{BEGIN; SELECT lease_try('first', 'me', '1 h')});
+set_grace('3 h');
+$first_call->must('COMMIT');
+is(session('hosted')->must(q{SELECT remaining > '2 h' FROM lease_recovery}), 't', 'hosted: an uncommitted first call does not undo a longer period');
+
 $node->append_conf('postgresql.conf', "lease.failover_grace = '2 d'");
 $node->restart;
 is(session('extension')->must(q{SELECT lease_renew('after', 'nobody', '1 h'), current_setting('lease.failover_grace')}), 'f|30s', 'an invalid value leaves the default');

@@ -101,6 +101,14 @@ sleeps('2030-01-18 12:00', 0, 'key "2030-01-17T03:00:00" is skipped, because its
 $db->must(q{SELECT lease_try('daily', 'a', '1 h'); SELECT lease_release('daily', 'a', '20 s')});
 sleeps(undef, 20, 'key "2030-01-18T03:00:00" is delayed, because the lease is paused by keep', 'a pause by keep is awaited');
 
+new_job('lost');
+$clock->set_to('2030-01-19 01:00');
+look();
+start_run('2 h');
+look('2030-01-19 02:30');
+is_deeply([ @{ look('2030-01-19 03:30') }{qw(due warning)} ],
+	[ 't', 'key "2030-01-18T03:00:00" of lease "lost" is skipped, because its run was lost after its period' ], 'a run that is lost too late for a retry is reported');
+
 new_job('window', within => '5 min');
 is_due('2030-01-20 02:04:00', '2030-01-20T03:00:00', 'a job is due within its window');
 run('false');
