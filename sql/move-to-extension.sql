@@ -8,7 +8,7 @@
 -- - It is refused during a recovery period, while a fence is open, if your objects depend on the lease functions or tables,
 --   or if a lease is held and more than 20,000 runs are stored.
 -- - The settings that you have changed become database settings for new sessions, and the previous owner keeps its
---   privileges on the tables and functions. EXECUTE on lease_skip_recovery() then affects all databases.
+--   privileges on the tables and functions. No role keeps EXECUTE on lease_skip_recovery(), which would affect all databases.
 \ir move/begin.sql
 
 DO $$ BEGIN

@@ -33,7 +33,7 @@ CREATE TRIGGER fenced BEFORE INSERT ON work FOR EACH ROW EXECUTE FUNCTION lease_
 ALTER TABLE "first part" ENABLE ALWAYS TRIGGER fenced;
 SQL
 my $state = q{SELECT d::text, note, has_function_privilege('guest', 'lease_try'::regproc, 'EXECUTE'), has_function_privilege('guest', 'lease_break'::regproc, 'EXECUTE'),
-	has_function_privilege('guest', 'lease_skip_recovery'::regproc, 'EXECUTE'), has_function_privilege('public', 'lease_skip_recovery'::regproc, 'EXECUTE'),
+	has_function_privilege('public', 'lease_skip_recovery'::regproc, 'EXECUTE'),
 	ARRAY(SELECT tgenabled FROM pg_trigger ORDER BY 1) FROM dist_lock d JOIN leases USING (name) WHERE name <> 'job' ORDER BY name};
 my $before = $owner->must($state);
 my $last = 4000000000000000000;
@@ -82,6 +82,7 @@ for ([ 'extension', $to_extension, 1 ], [ 'hosted', $to_hosted, 0 ])
 	is_deeply([ run_command([ 'sh', '-ec', $command ]) ], [ '', '' ], "to $form");
 	is($owner->must(q{SELECT count(*) FROM pg_extension WHERE extname = 'lease'}), $extensions, 'has replaced the functions');
 	is($owner->must($state), $before, 'leases, notes, rights and triggers are the same');
+	is($node->safe_psql('jobs', q{SELECT has_function_privilege('guest', 'lease_skip_recovery'::regproc, 'EXECUTE')}), 'f', 'but a move brings no right to skip a recovery period');
 	is($owner->query('INSERT INTO work VALUES (1)'), 'LEASE', 'the table needs a fence');
 	is($owner->query("INSERT INTO work SELECT 1 FROM lease_fence('held', $token) RETURNING n"), 1, 'which the old token passes');
 	my $next = $owner->must(q{CALL lease_acquire('purged', 'a', '1 us')});
