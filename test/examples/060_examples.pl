@@ -78,6 +78,8 @@ sub runs { my ($sql) = @_; return $node->safe_psql('postgres', $sql); }
 is(runs(examples('first/lease.sql')), "t\nt\nt", 'SQL clients: the example');
 runs(examples('first/every-minute.sql'));
 is(runs(q{SELECT r.state, l.state FROM lease_runs AS r JOIN leases AS l USING (name) WHERE name = 'sync'}), 'succeeded|free', 'SQL clients: a job every minute');
+runs(q{SELECT lease_try('sync', 'node-b', '1 h')});
+is(runs(examples('first/every-minute.sql')), '', 'which does nothing if it is refused');
 my @waiting = split /\n/, runs(examples('first/waiting.sql'));
 is(scalar @waiting, 3, 'waiting: three calls that may wait');
 like($waiting[0], qr/^\d{16}$/, 'a token');
