@@ -18,9 +18,9 @@ from ._db import sql
 from ._db.drivers import Arguments
 from ._db.session import Session
 from ._errors import Error, for_caller, is_permanent, log, one_line, sqlstate
-from ._runs import Period, Run
+from ._runs import Period, Run, as_interval
 from ._steps import Pause, Step
-from ._timeouts import Seconds, Timing, seconds
+from ._timeouts import Seconds, Timing
 lazy from ._leases import BaseLeases  # That module imports this one.
 
 _NEEDS_UPDATE = (
@@ -79,8 +79,8 @@ class Schedule:
         attempts: int,
         zone: str | None,
         start: Period | None,
-        retry_after: Seconds | None,
-        within: Seconds | None,
+        retry_after: Period | None,
+        within: Period | None,
         ttl: Seconds,
         grace: Seconds | None,
         stop: Callable[[], object] | None,
@@ -93,8 +93,9 @@ class Schedule:
         self.timing = Timing.checked(ttl, 0, None, grace)
         run = Run.checked(once_per, zone, start, None, attempts)
         assert run
-        limits = {"retry_after": _interval(retry_after), "within": _interval(within)}
-        self._options = {**run.options, **limits, "name": name}
+        self._options = {**run.options, "name": name}
+        for option, limit in ("retry_after", retry_after), ("within", within):
+            self._options[option] = None if limit is None else as_interval(option, limit)
         self._leases = leases
         self._name = name
         self._stop = stop
@@ -201,8 +202,3 @@ class Schedule:
         """Each step asks again, because the application may have switched roles."""
         self._leases._source.note_caller()
         return self._leases._components()
-
-
-def _interval(duration: Seconds | None) -> str | None:
-    """Leaves an infinite duration for the server to refuse, because NULL selects the default."""
-    return None if duration is None else f"{seconds(duration):.6f} s"

@@ -322,8 +322,8 @@ class Leases(BaseLeases):
         attempts: int,
         zone: str | None = None,
         start: Period | None = None,
-        retry_after: Seconds | None = None,
-        within: Seconds | None = None,
+        retry_after: Period | None = None,
+        within: Period | None = None,
         ttl: Seconds = 30,
         grace: Seconds | None = None,
     ) -> None:

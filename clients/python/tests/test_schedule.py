@@ -38,7 +38,8 @@ def outcomes() -> list[str]:
         ({"start": "1,5h"}, ValueError, "ambiguous"),
         ({"ttl": 0}, ValueError, "at least one second"),
         ({"within": timedelta(0)}, psycopg.DataError, "within must be positive"),
-        ({"retry_after": math.inf}, psycopg.DataError, "interval"),
+        ({"retry_after": math.inf}, OverflowError, "infinity"),
+        ({"retry_after": "5M"}, ValueError, 'retry_after="5M" is ambiguous'),
         ({"name": "a\0b"}, psycopg.DataError, "zero byte"),
     ],
 )
@@ -48,6 +49,12 @@ def test_wrong_arguments_raise(
     with pytest.raises(kind, match=message):
         leases.schedule(**{"name": "k", "work": nothing} | YEARLY | options)
     assert not outcomes()
+
+
+def test_retry_after_and_within_accept_intervals(leases: Leases) -> None:
+    options = YEARLY | {"retry_after": "10 ms", "within": "1 year"}
+    leases.schedule("k", lambda _: 1 / 0, stop=lambda: len(outcomes()) == 3, **options)
+    assert outcomes() == ["failed"] * 3
 
 
 def test_closed_object_refuses_a_schedule(leases: Leases) -> None:
