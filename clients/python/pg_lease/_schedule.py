@@ -40,6 +40,7 @@ class ScheduledRun(Run):
         super().__init__(options, key)
         self.is_periodic = True
         self.error: BaseException | None = None
+        self.ends_schedule = False  # The schedule raises `error` even if the job has caused it.
         self._thread = threading.get_ident()
 
     def interrupt(self) -> None:
@@ -178,11 +179,12 @@ class Schedule:
         run = ScheduledRun(self._options, key)
         yield run
         error = run.error
+        is_final = run.ends_schedule or _is_exit(error)
         # A cancellation can still arrive during the release that follows a success.
-        if run.attempt and error is not None and (run.failure or isinstance(error, Exception)):
+        if run.attempt and error is not None and (run.failure or not is_final):
             what = f'attempt {run.attempt} of key "{key}" of lease "{self._name}"'
             log.error("%s has failed: %s", what, one_line(error), exc_info=error)
-        if error is None or (run.attempt and isinstance(error, Exception)):
+        if error is None or (run.attempt and not is_final):
             return bool(run.attempt)
         if isinstance(error, Exception) and (run.acquisition_error or isinstance(error, Error)):
             raise _Failure(run.acquisition_error or error)
@@ -202,3 +204,9 @@ class Schedule:
         """Each step asks again, because the application may have switched roles."""
         self._leases._source.note_caller()
         return self._leases._components()
+
+
+def _is_exit(error: BaseException | None) -> bool:
+    """Returns whether the error is meant to end the thread, or under gevent the greenlet."""
+    is_kill = type(error).__name__ == "GreenletExit"
+    return is_kill or isinstance(error, KeyboardInterrupt | SystemExit)

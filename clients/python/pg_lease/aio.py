@@ -360,7 +360,10 @@ class Leases(BaseLeases):
                         await self._run(name, work, schedule.timing, step)
                     except asyncio.CancelledError as error:
                         # A job that awaits a cancelled task must not end the schedule.
-                        step.error = error if is_cancelled() else _as_failure(error)
+                        step.ends_schedule = is_cancelled()
+                        step.error = error if step.ends_schedule else _as_failure(error)
+                    except GeneratorExit:
+                        raise
                     except BaseException as error:
                         step.error = error
                 else:

@@ -11,6 +11,7 @@ from typing import Any
 
 import psycopg
 import pytest
+from greenlet import GreenletExit
 
 from helpers import nothing, program, sql, state, until
 from pg_lease import Error, Lease, Leases, aio
@@ -90,6 +91,27 @@ def test_exit_of_a_job_is_logged_and_ends_the_schedule(
     (record,) = caplog.records
     assert record.levelname == "ERROR" and record.exc_info
     assert record.message.endswith('of lease "k" has failed: enough')
+
+
+@pytest.mark.parametrize("kind", [asyncio.CancelledError, GeneratorExit, BaseException])
+def test_base_exception_of_a_job_is_a_failed_attempt(
+    leases: Leases, caplog: pytest.LogCaptureFixture, kind: type[BaseException]
+) -> None:
+    def work(_: Lease) -> None:
+        raise kind
+
+    leases.schedule("k", work, retry_after=0, stop=lambda: len(outcomes()) == 2, **YEARLY)
+    assert outcomes() == ["failed", "failed"]
+    assert caplog.text.count(f"has failed: {kind.__name__}") == 2
+
+
+@pytest.mark.parametrize("kind", [KeyboardInterrupt, GreenletExit])
+def test_interrupt_of_a_job_ends_the_schedule(leases: Leases, kind: type[BaseException]) -> None:
+    def work(_: Lease) -> None:
+        raise kind
+
+    pytest.raises(kind, leases.schedule, "k", work, **YEARLY)
+    assert outcomes() == ["failed"]
 
 
 def test_job_that_returns_after_close_has_failed(leases: Leases, background: Background) -> None:
