@@ -8,6 +8,7 @@ import inspect
 from collections.abc import Callable
 from concurrent.futures import CancelledError, Future
 from contextlib import suppress
+from functools import partial
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 
@@ -23,9 +24,30 @@ def require_plain(work: object) -> None:
     """Rejects a function whose body would run after the release."""
     if not callable(work):
         raise TypeError(f"the callback must be a function, not {type(work).__name__}")
-    flags = getattr(getattr(work, "__code__", None), "co_flags", 0)
-    if flags & (inspect.CO_COROUTINE | inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
+    if _flags(work) & (inspect.CO_COROUTINE | inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
         raise TypeError("the callback must be a plain function: async functions need pg_lease.aio")
+
+
+def require_async(work: object) -> None:
+    """Accepts a plain function too, because it may return an awaitable, as a lambda does."""
+    if not callable(work):
+        raise TypeError(f"the callback must be an async function, not {type(work).__name__}")
+    flags = _flags(work)
+    is_generator = flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR)
+    if is_generator and not flags & inspect.CO_ITERABLE_COROUTINE:
+        raise TypeError("the callback must be an async function, not a generator")
+
+
+def require_awaitable(result: object) -> None:
+    if not inspect.isawaitable(result):
+        kind = type(result).__name__
+        raise TypeError(f"the callback must be an async function, but it returned {kind}")
+
+
+def _flags(work: object) -> int:
+    while isinstance(work, partial):
+        work = work.func
+    return getattr(getattr(work, "__code__", None), "co_flags", 0)
 
 
 def work_in(result: object, *futures: type[Any]) -> list[Any]:

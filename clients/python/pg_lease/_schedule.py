@@ -43,6 +43,22 @@ class ScheduledRun(Run):
         self.ends_schedule = False  # The schedule raises `error` even if the job has caused it.
         self._thread = threading.get_ident()
 
+    def wrap_job[L, R](
+        self, work: Callable[[L], R], check: Callable[[R], object]
+    ) -> Callable[[L], R]:
+        """Wraps the job to check its result, because no retry cures the wrong kind of function."""
+
+        def job(lease: L) -> R:
+            result = work(lease)
+            try:
+                check(result)
+            except TypeError:
+                self.ends_schedule = True
+                raise
+            return result
+
+        return job
+
     def interrupt(self) -> None:
         self.is_interrupted = True
 

@@ -17,7 +17,7 @@ from typing import Any, Self, Unpack
 from weakref import WeakKeyDictionary
 
 from ._acquisition import Method
-from ._callbacks import decorator, deferred_body, naming, work_in
+from ._callbacks import decorator, deferred_body, naming, require_async, require_awaitable, work_in
 from ._clock import Job, Latch, after_round
 from ._db import fence
 from ._db.sql import HAND_OVER, RUN_FINISH_WITH_XID, SET_NOTE
@@ -89,11 +89,6 @@ async def _wait_for_all(futures: list[Any]) -> None:
     for future in own:
         with suppress(asyncio.CancelledError) if future in helpers else nullcontext():
             future.result()
-
-
-def _require_callable(work: object) -> None:
-    if not callable(work):
-        raise TypeError(f"the callback must be an async function, not {type(work).__name__}")
 
 
 def _as_failure(cancellation: asyncio.CancelledError) -> Error:
@@ -310,7 +305,7 @@ class Leases(BaseLeases):
         **options: Unpack[RunOptions],
     ) -> bool:
         """Acquires the lease, awaits `work(lease)`, and releases it. See `pg_lease.Leases.run`."""
-        _require_callable(work)
+        require_async(work)
         return await self._run(name, work, *checked(ttl, wait, **options))
 
     async def schedule(
@@ -336,7 +331,7 @@ class Leases(BaseLeases):
         def is_cancelled() -> bool:
             return bool(task and task.cancelling() > cancels)
 
-        _require_callable(work)
+        require_async(work)
         await asyncio.sleep(0)  # A pending cancellation must arrive before the others are counted.
         task = asyncio.current_task()
         cancels = task.cancelling() if task else 0
@@ -356,8 +351,9 @@ class Leases(BaseLeases):
         with closing(schedule.loop()) as loop:
             for step in loop:
                 if isinstance(step, ScheduledRun):
+                    job = step.wrap_job(work, require_awaitable)
                     try:
-                        await self._run(name, work, schedule.timing, step)
+                        await self._run(name, job, schedule.timing, step)
                     except asyncio.CancelledError as error:
                         # A job that awaits a cancelled task must not end the schedule.
                         step.ends_schedule = is_cancelled()

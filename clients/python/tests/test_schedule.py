@@ -4,9 +4,10 @@ import asyncio
 import math
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from concurrent.futures import Future
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 import psycopg
@@ -32,6 +33,7 @@ def outcomes() -> list[str]:
     [
         ({"name": ["a", "b"]}, TypeError, "must be a str, not list"),
         ({"work": asyncio.sleep}, TypeError, "need pg_lease.aio"),
+        ({"work": partial(asyncio.sleep)}, TypeError, "need pg_lease.aio"),
         ({"attempts": None}, TypeError, "needs the options once_per and attempts"),
         ({"once_per": None}, TypeError, "needs the options once_per and attempts"),
         ({"wait": 1}, TypeError, "wait"),
@@ -198,3 +200,24 @@ def test_job_that_awaits_a_cancelled_task_is_retried(caplog: pytest.LogCaptureFi
     asyncio.run(main())
     assert outcomes() == ["failed", "succeeded"]
     assert "has failed: the job has awaited something that was cancelled" in caplog.text
+
+
+def test_job_that_returns_a_coroutine_ends_a_threaded_schedule(leases: Leases) -> None:
+    with pytest.raises(TypeError, match="returned a coroutine"):
+        leases.schedule("k", lambda _: asyncio.sleep(0), retry_after=0, **YEARLY)
+    assert outcomes() == ["failed"]
+
+
+async def generator(_: aio.Lease) -> AsyncIterator[None]:
+    yield
+
+
+@pytest.mark.parametrize(("work", "expected"), [(nothing, ["failed"]), (generator, [])])
+def test_job_that_is_not_async_ends_the_schedule(work: Any, expected: list[str]) -> None:
+    async def main() -> None:
+        async with aio.Leases() as leases:
+            await leases.schedule("k", work, retry_after=0, **YEARLY)
+
+    with pytest.raises(TypeError, match="must be an async function"):
+        asyncio.run(main())
+    assert outcomes() == expected
