@@ -29,9 +29,9 @@ func Within(limit time.Duration) Option { return func(o *options) { o.run.within
 // Each attempt is like a call of Run, so a panic in work is recorded as a failure, and then continues in the caller. If
 // work returns an error or the lease is lost, Schedule logs that, and any process retries while attempts are left.
 //
-// Schedule returns the error of ctx when that ends, or nil after Shutdown. Both cancel the context of a running job, whose
-// failure is recorded first. An error that no retry can cure, such as an unknown zone or a missing privilege, is returned
-// only if it comes at the start. All other errors are logged.
+// Schedule returns the error of ctx when that ends, or nil after Shutdown. Both cancel the context of a running job, which
+// is first recorded as failed even if it returns nil, unless it has called Finish. An error that no retry can cure, such
+// as an unknown zone or a missing privilege, is returned only if it comes at the start. All other errors are logged.
 func (l *Leases) Schedule(ctx context.Context, name string, ttl time.Duration, work func(context.Context, *Lease) error, settings ...Option) error {
 	s := &schedule{leases: l, work: work}
 	s.options.set(name, ttl, settings)
@@ -161,7 +161,13 @@ func (s *schedule) attempt(ctx context.Context, key string) error {
 			s.leases.log.warn(fmt.Sprintf("attempt %d of key %q of lease %q has failed: %s", lease.RunAttempt, key, name, reason))
 		}
 	}()
-	if result = s.leases.run(ctx, lease, s.work); lease.RunAttempt == 0 {
+	work := func(jobCtx context.Context, l *Lease) error {
+		if err := s.work(jobCtx, l); err != nil || l.isFinished.Load() {
+			return err
+		}
+		return ctx.Err() // A cancelled job may have stopped early, and a success would lose its period.
+	}
+	if result = s.leases.run(ctx, lease, work); lease.RunAttempt == 0 {
 		return result
 	}
 	return nil

@@ -65,6 +65,25 @@ func TestInterruptedJobOfAScheduleIsRecordedAsFailed(t *testing.T) {
 	})
 }
 
+func TestScheduledJobThatReturnsAfterItsCancellationSucceedsOnlyWithFinish(t *testing.T) {
+	test(t, func(s *stage) {
+		for range 2 {
+			ctx, cancel := context.WithCancel(background)
+			s.is(s.schedule(ctx, func(ctx context.Context, l *lease.Lease) error {
+				defer cancel()
+				if l.RunAttempt == 1 {
+					return nil
+				}
+				tx := must(s.db.Begin())
+				s.is(l.Finish(ctx, tx), nil)
+				return tx.Commit()
+			}, rarely(lease.RetryAfter(0))...), context.Canceled)
+			s.contains(s.runs(), "failed context canceled")
+		}
+		s.equal(s.runs(), "failed context canceled, succeeded")
+	}, "pgx/v5")
+}
+
 func TestPanicOfAScheduledJobIsRecordedAndReachesTheCaller(t *testing.T) {
 	test(t, func(s *stage) {
 		defer func() {

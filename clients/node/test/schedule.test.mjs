@@ -53,6 +53,19 @@ test('an abort reaches the job, and the promise resolves once the failure is rec
   assert.deepEqual(getEventListeners(stop.signal, 'abort'), []);
 });
 
+test('a job that returns after an abort has failed, unless it has called finish()', async () => {
+  for (const [name, outcome] of Object.entries({ stopped: 'failed: shutting down', finished: 'succeeded' })) {
+    const stop = new AbortController();
+    await leases.schedule(name, { ...rarely, signal: stop.signal }, async (lease) => {
+      await db.query('BEGIN');
+      if (name === 'finished') await lease.finish(db);
+      await db.query('COMMIT');
+      stop.abort(new Error('shutting down'));
+    });
+    assert.equal(await outcomeOf(name), outcome);
+  }
+});
+
 test('a job that returns because of close() is recorded as failed before close() resolves', async (t) => {
   const [own] = open(t, { database });
   const { promise: hasStarted, resolve } = Promise.withResolvers();

@@ -325,7 +325,8 @@ class Leases(BaseLeases):
         """Awaits `work(lease)` at the start of each period. See `pg_lease.Leases.schedule`.
 
         Give it a task, and cancel that to end the schedule. That also cancels a running job, which
-        is recorded as failed. After `close`, the call returns normally.
+        is recorded as failed even if it returns, unless it has called `finish`. After `close`, the
+        call returns normally.
         """
 
         def is_cancelled() -> bool:
@@ -353,7 +354,7 @@ class Leases(BaseLeases):
                 if isinstance(step, ScheduledRun):
                     job = step.wrap_job(work, require_awaitable)
                     try:
-                        await self._run(name, job, schedule.timing, step)
+                        await self._run(name, job, schedule.timing, step, is_cancelled)
                     except asyncio.CancelledError as error:
                         # A job that awaits a cancelled task must not end the schedule.
                         step.ends_schedule = is_cancelled()
@@ -445,6 +446,7 @@ class Leases(BaseLeases):
         work: Callable[[Lease], Awaitable[object]],
         timing: Timing,
         run: Run | None,
+        is_cancelled: Callable[[], bool] | None = None,
     ) -> bool:
         lease = await self._acquire("run", name, timing, run)
         if isinstance(lease, Tenure):
@@ -455,6 +457,8 @@ class Leases(BaseLeases):
             try:
                 if futures := work_in(await work(lease), asyncio.Future, concurrent.futures.Future):
                     await _wait_for_all(futures)
+                if is_cancelled and is_cancelled() and run and not run.is_finished_by_app:
+                    raise asyncio.CancelledError  # The job may have stopped early.
                 lease._tenure.succeed()
             finally:
                 Lease._current.reset(outer)

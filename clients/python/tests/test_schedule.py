@@ -160,9 +160,9 @@ def test_schedule_outlives_free_all(leases: Leases, background: Background) -> N
     assert schedule.result() is None
 
 
-@pytest.mark.parametrize("reaction", ["propagate", "raise", "return"])
+@pytest.mark.parametrize("reaction", ["propagate", "raise", "return", "finish"])
 def test_cancellation_ends_the_schedule_whatever_the_job_does(reaction: str) -> None:
-    async def work(_: aio.Lease) -> None:
+    async def work(lease: aio.Lease) -> None:
         try:
             tasks[0].cancel("shutdown")
             await asyncio.Event().wait()
@@ -171,6 +171,9 @@ def test_cancellation_ends_the_schedule_whatever_the_job_does(reaction: str) -> 
                 raise
             if reaction == "raise":
                 raise KeyError from None
+            if reaction == "finish":
+                async with await psycopg.AsyncConnection.connect() as db, db.transaction():
+                    await lease.finish(db)
 
     async def main() -> None:
         async with aio.Leases() as leases:
@@ -181,7 +184,7 @@ def test_cancellation_ends_the_schedule_whatever_the_job_does(reaction: str) -> 
 
     tasks: list[asyncio.Task[None]] = []
     asyncio.run(main())
-    assert outcomes() == ["succeeded" if reaction == "return" else "failed"]
+    assert outcomes() == ["succeeded" if reaction == "finish" else "failed"]
 
 
 def test_job_that_awaits_a_cancelled_task_is_retried(caplog: pytest.LogCaptureFixture) -> None:
