@@ -1,4 +1,5 @@
 import signal
+import threading
 
 from pg_lease import Lease, Leases
 
@@ -10,7 +11,6 @@ def report(lease: Lease) -> None:
 
 
 leases = Leases("dbname=jobs")  # Leases() uses PGHOST, PGDATABASE and so on
-signal.signal(signal.SIGTERM, lambda *_: leases.close())
-leases.schedule(
-    "daily-report", report, once_per="1 day", zone="Europe/Berlin", start="03:00", attempts=3
-)
+stop = threading.Event()
+signal.signal(signal.SIGTERM, lambda *_: stop.set())
+leases.schedule("daily-report", report, once_per="1 day", zone="UTC", attempts=3, stop=stop.is_set)
