@@ -4,6 +4,7 @@ package examples
 import (
 	"context"
 	"database/sql"
+	"log"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -43,4 +44,11 @@ func SendInvoicesDaily(ctx context.Context, leases *lease.Leases, pool *pgxpool.
 			return lease.FinishPgx(ctx, l, tx)
 		})
 	}, lease.OncePer(24*time.Hour), lease.Zone("Europe/Berlin"), lease.Attempts(3))
+}
+
+// ServeWithInvoices runs the daily job alongside serve, and returns only after an interrupted job has been recorded.
+func ServeWithInvoices(ctx context.Context, leases *lease.Leases, pool *pgxpool.Pool, serve func()) {
+	go func() { log.Println("schedule ended:", SendInvoicesDaily(ctx, leases, pool)) }()
+	defer leases.Shutdown(context.Background())
+	serve()
 }

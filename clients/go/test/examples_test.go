@@ -56,6 +56,19 @@ func TestDailyJobOverPgxpoolCommitsWithItsRun(t *testing.T) {
 	}, "pgx/v5")
 }
 
+func TestDailyJobIsRecordedBeforeTheProgramExits(t *testing.T) {
+	test(t, func(s *stage) {
+		s.makeInvoices()
+		lock := must(s.db.Begin())
+		defer lock.Rollback()
+		must(lock.Exec("LOCK invoice"))
+		examples.ServeWithInvoices(background, s.leases, s.pgxpool("pool_max_conns=1"), func() {
+			s.until(func() bool { return s.runs() == "running" })
+		})
+		s.contains(s.runs(), "failed")
+	}, "pgx/v5")
+}
+
 func TestLeaderWaitsAgainAfterALossUntilItsContextEnds(t *testing.T) {
 	test(t, func(s *stage) {
 		ctx, stop := context.WithCancel(background)
