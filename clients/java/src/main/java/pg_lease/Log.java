@@ -7,6 +7,8 @@ final class Log {
   // An outage hits all leases and calls at once.
   static final Topic LOSSES = new Topic();
   static final Topic FAILED_CALLS = new Topic();
+  // One transaction can fence many leases.
+  static final Topic OLD_FENCES = new Topic();
 
   private static final Background.Serial WRITER = new Background.Serial(Integer.MAX_VALUE);
 
