@@ -285,6 +285,8 @@ sub breaks
 	for (1 .. 12)
 	{
 		push @workers, session()->send("BEGIN; $fence");
+		my $is_queued = "SELECT wait_event_type = 'Lock' OR state ~ '^idle in' FROM pg_stat_activity WHERE pid = $workers[-1]{pid}";
+		eventually($admin, $is_queued) or die 'the fence does not start';
 		advance(50, $breaker);
 		last if $breaker->done(0.2);
 		shift(@workers)->vanish if @workers > 2;
