@@ -57,7 +57,7 @@ my @functions = split /\n/, $node->safe_psql('postgres', q{
 		ELSE '(' || regexp_replace(pg_get_function_arguments(p.oid), '\mIN |::\w+(\[\])?', '', 'g') || ')' END
 	FROM pg_proc p JOIN pg_depend d ON d.objid = p.oid AND d.classid = 'pg_proc'::regclass AND d.deptype = 'e'
 	WHERE d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'lease') AND proname ~ '^lease_' ORDER BY 1});
-is(scalar @functions, 41, 'the extension has 41 public functions and procedures');
+is(scalar @functions, 42, 'the extension has 42 public functions and procedures');
 for my $function (@functions)
 {
 	my ($name, $arguments) = split /\|/, $function;
