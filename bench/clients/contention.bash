@@ -1,8 +1,8 @@
 # Measures processes that wait for one name, directly and through PgBouncer. Sourced by `run`.
-# Invariant: the pool is large enough for the blocking waiters of the earlier release.
+# Invariant: the pool has a connection for each process, so that only the way of waiting differs.
 # shellcheck disable=SC2034,SC2154 # This file shares its variables with `run`.
 
-declare -A contention_targets=([direct_extension]=0.95 [direct_hosted]=0.95 [pooled_extension]=0.7 [pooled_hosted]=0.6)
+declare -A contention_targets=([direct_extension]=0.95 [direct_hosted]=0.6 [pooled_extension]=0.95 [pooled_hosted]=0.95)
 
 # Starts PgBouncer in transaction mode, as the user of the server, because it refuses root.
 start_pooler() {
