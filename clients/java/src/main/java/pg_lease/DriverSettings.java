@@ -54,16 +54,11 @@ final class DriverSettings {
     return settings;
   }
 
-  /** Returns a copy that prefers the primary if the source needs that, or else the source. */
-  static DataSource withTarget(DataSource source) throws SQLException {
-    // A subclass might choose the database or the password.
-    if (source.getClass() != PGSimpleDataSource.class) {
-      return source;
-    }
-    PGSimpleDataSource simple = (PGSimpleDataSource) source;
+  /** Returns the source, or a copy that has the hosts of that URL, and prefers the primary. */
+  static DataSource withHosts(PGSimpleDataSource simple, String url) throws SQLException {
     Map<String, String> choice = choiceOfHost(simple.getUrl(), new Properties());
-    if (choice.isEmpty()) {
-      return source;
+    if (choice.isEmpty() && url.equals(simple.getUrl())) {
+      return simple;
     }
     PGSimpleDataSource copy = new PGSimpleDataSource();
     try {
@@ -71,6 +66,9 @@ final class DriverSettings {
     } catch (IOException | ClassNotFoundException error) {
       throw new SQLException("could not copy the data source", "08001", error);
     }
+    Properties hosts = parse(url, new Properties());
+    copy.setProperty("PGHOST", hosts.getProperty("PGHOST"));
+    copy.setProperty("PGPORT", hosts.getProperty("PGPORT"));
     for (Map.Entry<String, String> setting : choice.entrySet()) {
       copy.setProperty(setting.getKey(), setting.getValue());
     }

@@ -101,15 +101,18 @@ record Hikari(DataSource pool) {
       inner = pool.unwrap(PGSimpleDataSource.class);
     }
     if (inner != null) {
-      DataSource primary = DriverSettings.withTarget(inner);
-      return user == null ? primary.getConnection() : primary.getConnection(user, password);
+      return HostList.connect(inner,
+          source -> user == null ? source.getConnection() : source.getConnection(user, password));
     }
     if (!(get(pool, "getJdbcUrl") instanceof String url)) {
       return null;
     }
     Properties given = (Properties) get(pool, "getDataSourceProperties");
-    DataSource driver = driverOf(url, DriverSettings.of(url, given, user, password, seconds));
-    return driver == null ? null : driver.getConnection();
+    Properties settings = DriverSettings.of(url, given, user, password, seconds);
+    return HostList.connect(url, settings, hosts -> {
+      DataSource driver = driverOf(hosts, settings);
+      return driver == null ? null : driver.getConnection();
+    });
   }
 
   /**

@@ -100,7 +100,7 @@ final class Pool extends Source {
   }
 
   private Session askSource(int seconds) throws SQLException {
-    return unlessStandby(adopt(DriverSettings.withTarget(source).getConnection()), seconds);
+    return unlessStandby(adopt(HostList.connect(source, DataSource::getConnection)), seconds);
   }
 
   /**

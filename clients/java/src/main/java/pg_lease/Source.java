@@ -136,7 +136,8 @@ abstract class Source {
       @Override
       Session connect(Preference preference, int seconds) throws SQLException {
         Properties settings = DriverSettings.of(url, new Properties(), user, password, seconds);
-        return unlessStandby(Session.of(driver.connect(url, settings), false), seconds);
+        Connection db = HostList.connect(url, settings, hosts -> driver.connect(hosts, settings));
+        return unlessStandby(Session.of(db, false), seconds);
       }
     };
   }

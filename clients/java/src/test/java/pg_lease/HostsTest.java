@@ -6,8 +6,13 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
+import java.io.IOException;
 import java.net.InetAddress;
+import java.net.Proxy;
+import java.net.ProxySelector;
 import java.net.ServerSocket;
+import java.net.SocketAddress;
+import java.net.URI;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.SQLException;
@@ -203,8 +208,27 @@ final class HostsTest extends Fixture {
     assertTrue(closing(new Leases(pool)).run("job", TTL, Lease::check));
   }
 
+  /** Makes each connect take longer than a millisecond, as it does on a real network. */
+  private void slowDownConnects() {
+    ProxySelector usual = ProxySelector.getDefault();
+    closing(() -> ProxySelector.setDefault(usual));
+    ProxySelector.setDefault(new ProxySelector() {
+      @Override
+      public List<Proxy> select(URI uri) {
+        assertDoesNotThrow(() -> Thread.sleep(5));
+        return List.of(Proxy.NO_PROXY);
+      }
+
+      @Override
+      public void connectFailed(URI uri, SocketAddress address, IOException error) {
+        usual.connectFailed(uri, address, error);
+      }
+    });
+  }
+
   @Test
   void jobGetsPastUnresponsiveHost() throws Exception {
+    slowDownConnects();
     ServerSocket hung = closing(new ServerSocket(0, 50, InetAddress.getLoopbackAddress()));
     // A PGSimpleDataSource keeps its own timeouts, and by default has none for the login.
     String url =
