@@ -44,8 +44,8 @@ BEGIN
         SELECT min(p.key) AS key, count(*) AS count INTO skipped
           FROM (SELECT to_char(generate_series(open_key::timestamp, key::timestamp - every, every), key_format) COLLATE "C"
                  LIMIT 1000) AS p (key)
-         WHERE (SELECT bool_or(r.state IN ('succeeded', 'running')) FROM lease_runs AS r
-                 WHERE r.name = name COLLATE "C" AND r.key = p.key) IS NOT TRUE;
+         WHERE (SELECT r.state IN ('succeeded', 'running') FROM lease_runs AS r
+                 WHERE r.name = name COLLATE "C" AND r.key = p.key ORDER BY r.attempt DESC LIMIT 1) IS NOT TRUE;
         IF skipped.count > 0 THEN
             period := dist_lock_period_of(skipped.key, every, zone, start);
             SELECT r.key, r.state, r.finished_at INTO run FROM lease_runs AS r
@@ -71,9 +71,10 @@ BEGIN
         warning := (dist_lock_check_run(name, NULL::interval, NULL::text, NULL::interval, attempts, key)).warning;
     END IF;
     period := dist_lock_period_of(key, every, zone, start);
-    SELECT r.attempt, r.token, r.state, r.period, now - COALESCE(r.finished_at, r.started_at) AS age INTO run
-      FROM lease_runs AS r
-     WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" ORDER BY r.succeeded IS TRUE DESC, r.attempt DESC LIMIT 1;
+    SELECT * INTO run
+      FROM (SELECT r.attempt, r.state, r.period, now - COALESCE(r.finished_at, r.started_at) AS age FROM lease_runs AS r
+             WHERE r.name = name COLLATE "C" AND r.key = key COLLATE "C" ORDER BY r.attempt) AS r -- as in dist_lock_check_run()
+     ORDER BY r.state = 'succeeded' DESC, r.attempt DESC LIMIT 1;
     SELECT l.state, l.token, l.acquired_at, l.expiry INTO lease FROM leases AS l WHERE l.name = name COLLATE "C";
 
     -- The first case that applies decides.
@@ -113,7 +114,7 @@ BEGIN
         SELECT pg_catalog.format('key "%s" of lease "%s" is skipped, because its run was lost after its period', r.key, name)
           INTO warning FROM lease_runs AS r
          WHERE r.name = name COLLATE "C" AND r.token = lease.token AND r.succeeded IS NULL AND r.period_end < lease.expiry
-           AND r.key <> key COLLATE "C";
+           AND r.key <> key COLLATE "C" AND lease.state = 'expired';
     END IF;
 
     IF delay_reason IS NOT NULL THEN

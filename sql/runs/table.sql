@@ -21,6 +21,7 @@ CREATE UNIQUE INDEX IF NOT EXISTS dist_lock_run_unfinished ON dist_lock_run (nam
 -- With these, lists and metrics read only recent runs, and a purge reads only old runs.
 CREATE INDEX IF NOT EXISTS dist_lock_run_started ON dist_lock_run (started_at);
 -- Only a query that compares started_at with a value can use this one. The planner could otherwise search it for a key.
+-- PostgreSQL 19 drops this predicate, because the column is NOT NULL, so frequent lookups of a key are ordered by attempt.
 -- To find the last run of a name, a query says "name = ANY (ARRAY[..]) .. ORDER BY name DESC, started_at DESC". Only this
 -- index has that order. With "name = ..", the planner may walk the other index, through the runs of all names.
 CREATE INDEX IF NOT EXISTS dist_lock_run_name_started ON dist_lock_run (name, started_at) WHERE started_at IS NOT NULL;

@@ -180,6 +180,7 @@ sub pages_read
 }
 
 new_job('history', every => '1 min', start => '0');
+$db->must(q{SELECT lease_try('history', 'a', '1 s')});
 $clock->set_to('2032-01-01');
 $db->must(<<'SQL');
 INSERT INTO dist_lock_run (name, key, attempt, token, owner, started_at, finished_at, succeeded, period, period_start, period_end)
