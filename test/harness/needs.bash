@@ -137,7 +137,6 @@ missing_optional() {
     ! wanted packages || missing_languages package
     ! wanted migrations || "$here/../hosted/migrations/run" missing
     ! wanted hosted || [ -e "$("$PG_CONFIG" --pkglibdir)/pglogical.so" ] || echo "postgresql-$major-pglogical"
-    ! wanted tap server || /usr/bin/python3 -c 'import psycopg' 2>/dev/null || echo python3-psycopg
     # One major is enough for the linter of PL/pgSQL, so allowed-skips excuses the others.
     if wanted hosted && [ "$major" = 15 ]; then
         [ -e "$("$PG_CONFIG" --pkglibdir)/plpgsql_check.so" ] || echo "postgresql-$major-plpgsql-check"
