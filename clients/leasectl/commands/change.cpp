@@ -100,7 +100,8 @@ int make_available(const std::string &function, const char *query, const char *n
 } // namespace
 
 int break_lease(const CommandLine &line) {
-    return make_available("lease_break", sql::break_lease, " was already available", line);
+    return make_available("lease_break", sql::break_lease,
+                          " was already available, or a successor has taken it", line);
 }
 
 int reopen_lease(const CommandLine &line) {
