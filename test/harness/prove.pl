@@ -12,7 +12,7 @@ use TAP::Harness;
 sub TAP::Parser::Result::Bailout::is_bailout { return 0 }
 
 my ($counts, @files) = @ARGV;
-my $limit = $ENV{LONG} ? 7200 : 900;    # seconds for each; conformance, the longest, takes about half of that
+my $limit = $ENV{LONG} ? 7200 : 1800;    # seconds for each; conformance, the longest, takes half of that on a slow machine
 
 sub command
 {
