@@ -9,7 +9,7 @@ ok() {
     shift
     counted=$((counted + 1))
     if ! output=$("$@" 2>&1); then
-        failed=$((failed + 1))
+        fail "$name" "${output##*$'\n'}"
         printf 'not ok %s - %s\n' "$counted" "$name"
         tail -n 100 <<<"$output" | sed 's/^/# /' >&2
     elif grep -qE '^skipped [0-9]+ in ' <<<"$output"; then
