@@ -70,16 +70,11 @@ sub install_extension_of
 	return make_in($release, "DESTDIR=$destination", 'NO_INSTALL=', 'LEASECTL=', 'CXXFLAGS=-O0', 'install');
 }
 
-# Builds build/RELEASE/build/leasectl/leasectl for each of these releases.
+# Builds build/RELEASE/build/leasectl/leasectl.
 sub build_leasectl_of
 {
-	my (@releases) = @_;
-	# Most of the compiler's time would go into the standard library.
-	my $header = PostgreSQL::Test::Utils::tempdir() . '/std.hpp';
-	append_to_file($header, join '', map { "#include <$_>\n" } qw(algorithm functional map memory optional stdexcept string vector));
-	system_or_bail($ENV{CXX} // 'g++', '-std=c++17', '-pthread', $header, '-o', "$header.gch");
-	make_in($_, "CXXFLAGS=-include $header", 'SCDOC=', 'leasectl') for @releases;
-	return;
+	my ($release) = @_;
+	return make_in($release, 'CXXFLAGS=-O0', 'SCDOC=', 'leasectl');
 }
 
 1;
