@@ -40,7 +40,7 @@ jobs:
         command:
           - make test SUITES=pgxs
           - make test HOSTED=1 SUITES=conformance LANGS=python
-          - make test-hosted SUITES=tap # all tests of leasectl with the hosted script
+          - make test-hosted
           - make test-memory MEMORY=assertions
     uses: ./.github/workflows/debian.yml
     with:

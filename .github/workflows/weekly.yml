@@ -15,6 +15,7 @@ jobs:
       fail-fast: false
       matrix:
         arguments:
+          - lint LONG=1
           - test HOSTED=1 SUITES=conformance
           - test-faults
           - test-memory MEMORY="clients leasectl valgrind"

@@ -12,6 +12,7 @@ use TAP::Harness;
 sub TAP::Parser::Result::Bailout::is_bailout { return 0 }
 
 my ($counts, @files) = @ARGV;
+@files = grep { !/$ENV{EXCEPT}/ } @files if $ENV{EXCEPT};
 my $limit = $ENV{LONG} ? 7200 : 1800;    # seconds for each; conformance, the longest, takes half of that on a slow machine
 
 sub command

@@ -37,6 +37,7 @@ ok 'a third runs nothing' diff <(check none) - <<<"$done_line"
 echo >>README.md
 ok 'a changed page repeats the suites that read it' diff <(check none) - <<END
 run
+make lint LONG=1
 make test SUITES=pgxs
 make test-package
 make test-readme
