@@ -36,7 +36,7 @@ missing_for_suites() {
         echo '#include <boost/test/unit_test.hpp>' | c++ -E -x c++ - >/dev/null 2>&1 ||
             [ -e /usr/include/boost/test/unit_test.hpp ] || echo libboost-test-dev
     fi
-    if wanted tap server leasectl examples drivers hosted conformance pools patroni citus; then
+    if wanted tap server leasectl examples drivers hosted conformance pools patroni citus pgxs; then
         perl -MIPC::Run -e 1 2>/dev/null || echo libipc-run-perl
         programs git ps:procps ip:iproute2 nft:nftables
     fi
