@@ -57,6 +57,7 @@ my ($grant) = leasectl(@purge, qw(-U operator)) =~ /\A77\|\|.*can run: (GRANT [^
 ok($grant, 'a role without the right to purge learns the GRANT');
 sql($grant);
 is(leasectl(@purge, qw(-U operator)), "0|deleted 0 leases and 0 runs\n|", 'that GRANT is enough');
+sql('ALTER ROLE operator NOLOGIN');    # Otherwise doctor says that the hosted script cannot terminate its sessions.
 
 sql('CREATE DATABASE old');
 $node->safe_psql('old', q{CREATE EXTENSION lease VERSION '1.3'; SELECT lease_try('order-1', 'a', '1 us')});
