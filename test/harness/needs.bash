@@ -41,7 +41,7 @@ missing_for_suites() {
         programs git ps:procps ip:iproute2 nft:nftables
     fi
     ! wanted tap leasectl pgxs || programs scdoc
-    ! wanted pgxs || programs git pgxn:pgxnclient
+    ! wanted pgxs || programs pgxn:pgxnclient
     ! wanted patroni || programs patroni etcd:etcd-server
 }
 
