@@ -35,7 +35,7 @@ my @complete_runs = (
 my %fails = (status => 3, record => 'failed: exit status 3');
 my $own_record = q{psql -Xq -o /dev/null -d "$DIRECT" -c "SELECT lease_run_finish('$LEASE_NAME', $LEASE_TOKEN, false, 'own')"};
 my @special_runs = (
-	# A blocking wait ends with a renewal, whereas leasectl polls on the hosted script.
+	# After a long blocking wait, leasectl confirms its lease by a renewal. On the hosted script, it polls instead.
 	[ '--once k --wait 20', '', $ENV{HOSTED} ? 'lease_poll' : 'lease_renew', is_late => 1, held => '14 s' ],
 	[ '',         '', 'lease_renew', is_late => 1, script => 'sleep 11' ],
 	[ '--once k', '', 'lease_renew', is_late => 1, script => 'sleep 11' ],
