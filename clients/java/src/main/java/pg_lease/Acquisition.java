@@ -4,7 +4,6 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ExecutionException;
 import java.util.function.BooleanSupplier;
 import pg_lease.Batches.Kind;
 import pg_lease.Connections.Purpose;
@@ -357,7 +356,7 @@ final class Acquisition {
       }
       // A role may have the privilege for lease_acquire, but not for lease_try.
       Recovery period = session.execute(deadline, Sql.RECOVERY_LEFT).recovery();
-      Response response = sendWait(session, deadline, Duration.ZERO);
+      Response response = ServerWait.send(session, tenure, deadline, Duration.ZERO);
       return new Response(response.value(), response.sent(), response.statements(), period, null);
     }
   }
@@ -373,19 +372,21 @@ final class Acquisition {
     }));
   }
 
-  private Response sendWait(Session session, long deadline, Duration wait) throws SQLException {
-    Sql statement = tenure.isSingle() ? Sql.WAIT_ONE : Sql.WAIT_ALL;
-    return session.execute(deadline, statement, tenure.subject(), tenure.owner, tenure.ttl(),
-        Statements.interval(wait));
-  }
-
   /** Waits in the server's queue. Returns null if the wait was cut short and has to start again. */
   private Response waitOnServer() throws SQLException, InterruptedException {
     hasAttempted = hasAttempted && recovery == null;
     long deadline = Math.min(connectDeadline(), Clock.now() + (connections.source.isBorrowing
         ? Timeouts.WAITER_BORROW_TIMEOUT : connections.connectTimeout));
+    ServerWait wait = new ServerWait(tenure, waits, position, waitDeadline, this::await);
     try {
-      return connections.use(Purpose.WAIT, deadline, connections.connectSeconds, this::waitOn);
+      return connections.use(Purpose.WAIT, deadline, connections.connectSeconds, session -> {
+        session.keepAlive();
+        session.isInterruptible = true;
+        if (waits.needsSpareCheck()) {
+          waits.setHasSpare(session.hasSpareConnections(responseDeadline(Clock.now())));
+        }
+        return wait.run(session);
+      });
     } catch (SQLException error) {
       boolean isCancelled = Errors.has(error, "57014"); // A statement_timeout is not an outage.
       mayHold = mayHold || isCancelled || error instanceof InDoubt;
@@ -396,57 +397,16 @@ final class Acquisition {
         throw error;
       }
       return null;
-    }
-  }
-
-  /** Another thread sends the statement, because the driver does not react to an interrupt. */
-  private Response waitOn(Session session) throws SQLException, InterruptedException {
-    session.keepAlive();
-    session.isInterruptible = true;
-    if (waits.needsSpareCheck()) {
-      waits.setHasSpare(session.hasSpareConnections(responseDeadline(Clock.now())));
-    }
-    long sent = Clock.now();
-    long left = Math.max(waitDeadline - sent, 0);
-    Duration wait = timeouts.waitTimeout == Timeouts.NEVER ? null : Duration.ofNanos(left);
-    CompletableFuture<Response> response =
-        Background.start(() -> sendWait(session, sent + left + Timeouts.WAIT_SLACK, wait));
-    response.whenComplete((_, _) -> position.wake());
-    boolean hasResponse = false;
-    boolean isPoolShort;
-    boolean shouldBorrow;
-    try {
-      do {
-        hasResponse = await(response::isDone,
-            Clock.now() + (session.isBorrowed ? Timeouts.CHECK_INTERVAL : Timeouts.MAX_SLEEP));
-        isPoolShort = !hasResponse && session.isBorrowed && connections.isPoolShort()
-            && !session.isPortClosed();
-        shouldBorrow = !hasResponse && connections.policy.shouldReplaceOwn(session)
-            && !session.isPortClosed();
-      } while (!hasResponse && !isPoolShort && !shouldBorrow && !connections.isOutdated());
     } finally {
-      if (!hasResponse) {
+      if (wait.isCancelled) {
         mayHold = true;
         hasCancelledWait = true;
-        session.cancel(response); // A release before the response would miss a late grant.
         // The caller does not wait again if cancelling has already timed out.
-        cleanupTimeout = response.isDone() ? Timeouts.CLEANUP_TIMEOUT : 0;
+        cleanupTimeout = wait.hasCancelTimedOut ? 0 : Timeouts.CLEANUP_TIMEOUT;
       }
-    }
-    if (isPoolShort) {
-      waits.revokeSlot(position);
-    } else if (shouldBorrow) {
-      session.isUnusable = true;
-    }
-    if (!response.isDone()) {
-      unanswered = new InDoubt(sent);
-      return null;
-    }
-    try {
-      return response.get();
-    } catch (ExecutionException failure) {
-      throw failure.getCause() instanceof SQLException error
-          ? error : new InDoubt(failure.getCause());
+      if (wait.unanswered != null) {
+        unanswered = wait.unanswered;
+      }
     }
   }
 

@@ -35,6 +35,7 @@ final class Connections {
   final Source source;
   final Policy policy;
   final Idle idle;
+  final PoolWatch poolWatch;
   final int connectSeconds; // The driver gets this timeout while nothing is held.
   final long connectTimeout; // A call waits this long for a session.
   // The statements are null until a session has found the installation.
@@ -58,8 +59,6 @@ final class Connections {
   private Session reserved;
   private int tenures; // A tenure counts from its first attempt until its release.
   private long sharingUntil = Long.MIN_VALUE; // The sharing window ends at this time.
-  private long nextPoolCheck = Long.MIN_VALUE;
-  private boolean isWatchingBorrowed;
 
   Connections(Source source, int connections) {
     this.source = source;
@@ -73,6 +72,7 @@ final class Connections {
     // Waiters may leave as many idle sessions as calls.
     idle = new Idle(Arrays.asList(source.identity, user), 2L * connections);
     limitCheck = new LimitCheck(this);
+    poolWatch = new PoolWatch(this);
   }
 
   boolean isOutdated() {
@@ -227,7 +227,7 @@ final class Connections {
   }
 
   /** Returns whether the source is failing, or has provided no connection for that long. */
-  private boolean isSourceStalled(long delay) {
+  synchronized boolean isSourceStalled(long delay) {
     long now = Clock.now();
     return isOutdated || now < sharingUntil
         || !openings.isEmpty() && now - openings.getFirst() >= delay;
@@ -397,29 +397,12 @@ final class Connections {
     if (purpose == null) { // The session may have been opened for a request that is still queued.
       openForNext();
     }
-    watchBorrowed();
+    poolWatch.watchReserved();
     return replaced;
   }
 
-  /** Replaces a borrowed reserved session as soon as the application needs its whole pool. */
-  private void watchBorrowed() {
-    if (isWatchingBorrowed || reserved == null || !reserved.isBorrowed || !policy.mayPreferPool()) {
-      return;
-    }
-    isWatchingBorrowed = true;
-    Alarm.at(Clock.now() + Timeouts.CHECK_INTERVAL, () -> Background.run(this::checkBorrowed));
-  }
-
-  private synchronized void checkBorrowed() {
-    isWatchingBorrowed = false;
-    if (reserved != null && reserved.isBorrowed && policy.shouldReplaceBorrowed()) {
-      openSpare();
-    }
-    watchBorrowed();
-  }
-
   /** Asks the source for a connection that no request needs yet, unless one is pending. */
-  private void openSpare() {
+  synchronized void openSpare() {
     if (openings.isEmpty() && !isOutdated()) {
       Request placeholder = new Request(Purpose.WAIT, connectSeconds);
       placeholder.result.cancel(false);
@@ -456,6 +439,19 @@ final class Connections {
     return busy + idle.size() < count && !isSourceStalled(0);
   }
 
+  /** Returns whether the library occupies more than the session of one waiter. */
+  synchronized boolean hasSeveralSessions() {
+    return inUse(Purpose.WAIT) > 1 || reserved != null || isRenewing;
+  }
+
+  synchronized boolean isReservedBorrowed() {
+    return reserved != null && reserved.isBorrowed;
+  }
+
+  synchronized boolean hasRequests() {
+    return !requests.isEmpty();
+  }
+
   synchronized boolean hasTenures() {
     return tenures > 0;
   }
@@ -481,25 +477,6 @@ final class Connections {
     if (surplus != null) {
       surplus.disconnect();
     }
-  }
-
-  /**
-   * Returns whether a waiter has to give up its borrowed session. Waiters check this regularly, so
-   * that the library ends up with only one connection of an exhausted pool, which calls can use.
-   */
-  synchronized boolean isPoolShort() {
-    boolean mayPreferPool = policy.mayPreferPool();
-    if (Clock.now() < nextPoolCheck || !source.isBorrowing && !mayPreferPool) {
-      return false;
-    }
-    nextPoolCheck = Clock.now() + Timeouts.CHECK_INTERVAL;
-    boolean hasSeveral = inUse(Purpose.WAIT) > 1 || reserved != null || isRenewing;
-    if (hasSeveral && !mayPreferPool) { // With HikariCP, this could open an own connection.
-      openSpare(); // This shows whether the pool has a free connection.
-    }
-    boolean isShort =
-        isSourceStalled(Timeouts.SHARE_DELAY) || mayPreferPool && policy.isPoolAwaited();
-    return isShort && (hasSeveral || !requests.isEmpty()) || policy.shouldReplaceBorrowed();
   }
 
   /** Keeps no idle sessions from now on. Callbacks that still run can release their leases. */
