@@ -121,8 +121,8 @@ my %scenarios = (
 		$s->fail_over('10 min');
 		$jobs->run('delayed', @daily);
 		$jobs->run('waiting', wait => 150);
+		$jobs->says('lease "delayed" is delayed');    # On a loaded machine, a JVM's first call could use up the short wait.
 		$jobs->run('held', wait => 8);
-		$jobs->says('lease "delayed" is delayed');
 		$s->wait_until(sub { $s->all_waiting == 2 }, 'the waiters queue');
 		$s->set_failover_grace('0');
 		$jobs->finish(qw(waiting delayed));
