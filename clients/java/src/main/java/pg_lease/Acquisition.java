@@ -388,12 +388,12 @@ final class Acquisition {
         return wait.run(session);
       });
     } catch (SQLException error) {
-      boolean isCancelled = Errors.has(error, "57014"); // A statement_timeout is not an outage.
-      mayHold = mayHold || isCancelled || error instanceof InDoubt;
+      boolean isAborted = Errors.has(error, "57014"); // A statement_timeout is not an outage.
+      mayHold = mayHold || isAborted || error instanceof InDoubt;
       if (error instanceof NoFreeConnection || Errors.has(error.getCause(), "53300")
           || connections.mayHideFullPrimary(error)) {
         waits.revokeSlot(position);
-      } else if (!isCancelled) {
+      } else if (!isAborted) {
         throw error;
       }
       return null;
