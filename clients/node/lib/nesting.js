@@ -77,6 +77,7 @@ function warnOfOldFence({ title, events }, releasedAt) {
   if (now() < releasedAt + DEADLOCK_WARNING_DELAY) return false;
   const line =
     `possible deadlock: an open fenced transaction still holds ${title}, 10 s after the release began; ` +
+    'commit it or roll it back; ' +
     'if that transaction needs another lease, acquire all the leases in one call, with a list of names';
   events.logThrottled('old fence', line);
   return true;

@@ -293,6 +293,7 @@ test('only a transaction that still keeps a released lease after 10 s gets a war
   assert.equal(
     lines[0],
     'possible deadlock: an open fenced transaction still holds lease "kept", 10 s after the release began; ' +
+      'commit it or roll it back; ' +
       'if that transaction needs another lease, acquire all the leases in one call, with a list of names',
   );
 });
