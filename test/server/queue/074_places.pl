@@ -8,6 +8,7 @@ use Lease::Clock;
 use Lease::Node;
 use Lease::Queue;
 use Lease::Session;
+use List::Util qw(any);
 use Test::More;
 
 my $clock = Lease::Clock->new;
@@ -292,7 +293,10 @@ subtest 'no role or database can fill the memory' => sub {
 	$crowd->('second', $flood);
 	polls(qw(a b));
 	is(polls(qw(c d c)), '3 4 3', 'so it does after two roles have taken the share of the database');
-	$crowd->("crowd$_", $flood =~ s/4500/70/r) for 1 .. 17;
+
+	# A flood that takes over 3 s frees its own lapsed places, so the number of roles that fill the rest varies.
+	my $has_no_place = q{SELECT count(DISTINCT position) = 1 FROM generate_series(1, 70) AS n, lease_poll('n1', current_user || '.' || n, '1 h')};
+	ok((any { $crowd->("crowd$_", $has_no_place) eq 't' } 1 .. 64), 'roles with few places can take only a part of the rest');
 	polls(qw(a b c d));
 	is(polls(qw(e f e)), '5 5 5', 'in the end, new waiters in that database get no place');
 	$node->safe_psql('postgres', 'CREATE DATABASE elsewhere');
