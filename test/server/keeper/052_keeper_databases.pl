@@ -24,8 +24,8 @@ $root->must('CREATE DATABASE seed');
 
 sub make_databases { $root->must("CREATE DATABASE $_ TEMPLATE seed") for @_; return; }
 
-# Just after the last attached session has ended. All of these statements wait up to five seconds for other
-# sessions.
+# Just after the last attached session has ended. All of these statements fail if the keeper stays for five
+# seconds. Their duration proves nothing, because it includes a checkpoint and the work on the files.
 make_databases('dropped', 'copied', 'detached', 'two_a', 'two_b');
 {
 	my @sessions = map { to($_) } 'dropped', 'copied', 'detached';
@@ -39,9 +39,7 @@ make_databases('dropped', 'copied', 'detached', 'two_a', 'two_b');
 	my %running = map { $_ => Lease::Session->connect($node)->send($statement{$_}) } keys %statement;
 	for my $test (sort keys %running)
 	{
-		my $answer = $running{$test}->answer;
-		is($answer->{message}, '', $test);
-		cmp_ok($answer->{seconds}, '<', 4.5, sprintf '%s: in %.1f s', $test, $answer->{seconds});
+		is($running{$test}->answer->{message}, '', $test);
 		$running{$test}->quit;
 	}
 	my $copy = to('copy');
@@ -62,7 +60,6 @@ make_databases('dropped', 'copied', 'detached', 'two_a', 'two_b');
 	# The keeper is terminated, and no other keeper starts in a database that is being dropped.
 	my $answer = $root->send('DROP DATABASE two_b WITH (FORCE)')->answer;
 	is($answer->{message}, '', 'DROP DATABASE WITH (FORCE) beside an attached session');
-	cmp_ok($answer->{seconds}, '<', 4.5, sprintf 'in %.1f s', $answer->{seconds});
 }
 log_is_quiet($node, $log, 'databases come and go', qr/terminating connection due to administrator command/);
 

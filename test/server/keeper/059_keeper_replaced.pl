@@ -79,7 +79,6 @@ my $postmaster = Lease::Node::postmaster($node);
 	my $answer = $root->send('DROP DATABASE dropped')->answer;
 	kill CONT => $postmaster;
 	is($answer->{message}, '', 'the keeper is terminated, then the database is dropped');
-	cmp_ok($answer->{seconds}, '<', 4.5, 'without a wait for a keeper');
 	sleep 0.5;
 	log_is_quiet($node, $log, 'a database that is dropped while its keeper starts');
 }
