@@ -21,18 +21,11 @@ my $look = Lease::Session->connect($node);
 sub await { my ($query) = @_; return Lease::Ctl::wait_for(sub { $look->must($query) eq 't' }) || die "timed out: $query" }
 sub through { my ($relay) = @_; return { PGHOST => '127.0.0.1', PGPORT => $relay->{port} } }
 
-# Counts the connections that the relay still has to close, in the state CLOSE_WAIT. A reset leaves none.
-sub half_closed
-{
-	my ($relay) = @_;
-	my $address = sprintf '0100007F:%04X', $relay->{port};
-	return scalar(() = slurp_file('/proc/net/tcp') =~ /: $address \S+ 08 /g);
-}
-
 subtest 'only a connection with an unanswered attempt is reset' => sub {
 	my @cases = (
-		[ 0, qw(lease_try plain) ], [ 0, qw(lease_try_all first --also second) ], [ 0, qw(lease_acquire owned --owner me) ],
-		[ 0, 'lease_set_note#2', qw(noted --note address) ], [ 1, qw(lease_release released) ]);
+		[qw(reset lease_try plain)], [qw(reset lease_try_all first --also second)], [qw(reset lease_acquire owned --owner me)],
+		[ 'reset', 'lease_set_note#2', qw(noted --note address) ],
+		[qw(closed lease_release released)]);    # so that the request can still arrive
 	my @started;
 	for my $case (@cases)
 	{
@@ -46,7 +39,7 @@ subtest 'only a connection with an unanswered attempt is reset' => sub {
 		my ($expected, $request, $relay, $run) = @$each;
 		ok($run->ends(30), "$request: the run ends");
 		like($relay->order('requests'), qr/\b$request /, 'its request has hung');
-		is(half_closed($relay), $expected, $expected ? 'the connection is closed, so that the request can still arrive' : 'the connection is reset');
+		is($relay->order('endings'), $expected, "its connection is $expected");
 		$relay->stop;
 	}
 };

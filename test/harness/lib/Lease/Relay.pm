@@ -46,6 +46,7 @@ sub new
 #   slow SECONDS      each answer takes that long
 #   thaw              ends these three
 #   retransmit        ends a stall as packet loss ends: what a client has sent arrives, unless it has reset its connection
+#   endings           waits for the client's end of each stalled connection, and returns "reset", "closed" or "open"
 #   delayed           returns how many connections have an answer that waits in the relay
 #   break             all connections break
 #   cut               the same, and new ones are refused
@@ -157,6 +158,17 @@ sub _answer
 	return;
 }
 
+sub _await_ending
+{
+	my ($client) = @_;
+	while (IO::Select->new($client)->can_read(30))
+	{
+		my $count = sysread $client, my $discarded, 65536;
+		return defined $count ? 'closed' : 'reset' if !$count;
+	}
+	return 'open';
+}
+
 sub _obey
 {
 	my ($self) = @_;
@@ -168,6 +180,7 @@ sub _obey
 		slow => sub { $self->{delay} = $argument },
 		thaw => sub { $_ = 0 for @$self{qw(is_frozen delay)}; $_->{is_stalled} = 0 for _links($self) },
 		retransmit => sub { $_->{client}->sockopt(SO_ERROR) ? _end($self, $_) : delete $_->{is_stalled} for _links($self) },
+		endings => sub { join ' ', map { _await_ending($_->{client}) } grep { $_->{is_stalled} } _links($self) },
 		delayed => sub { scalar grep { @{ $_->{answers} } } _links($self) },
 		break => sub { _end($self, $_) for _links($self) },
 		cut => sub { delete $self->{listener}; _end($self, $_) for _links($self) },
@@ -180,7 +193,7 @@ sub _obey
 		linger => sub { $self->{cancels} = [] },
 		cancels => sub { join ' ', map { $_->{is_over} ? 'closed' : 'open' } @{ $self->{cancels} } });
 	my $answer = $carry_out{$order}->();
-	return syswrite $self->{control}, $order =~ /^(?:cancels|delayed|requests)$/ ? "$answer\n" : "\n";
+	return syswrite $self->{control}, $order =~ /^(?:cancels|delayed|endings|requests)$/ ? "$answer\n" : "\n";
 }
 
 sub _relay
